@@ -34,6 +34,7 @@ WATCH: Final = "watch"
 MOUNT: Final = "mount"
 OFFSITE: Final = "offsite"
 LEASE: Final = "lease"
+STANDBY_KINDS: Final = (LEASE, SMB_USERS)
 _OPTIONS: Final = {
     SMB_USERS: "--encrypt",
     SMB_SHARE: "--user --time-machine --quota",
@@ -55,6 +56,21 @@ class Job:
     """The name of a share, or of a mount's unit."""
     lacks_options: bool = False
     """Whether the options were left out because they did not fit the record."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobOffer:
+    """The jobs that `ralnode install` offers to a member."""
+
+    is_behind: bool
+    """Whether the node is still catching up, so that jobs may be missing."""
+    is_alone: bool
+    standby: tuple[Job, ...]
+    """The jobs that a standby needs."""
+    inherited: tuple[Job, ...]
+    """The other jobs of the replaced machine, unless this one has them."""
+    page_port: int
+    """The port in the pool's address, or 0 if the pool has no name."""
 
 
 def watch_job(
@@ -99,17 +115,34 @@ def read_jobs(txn: ReadTransaction) -> dict[str, list[Job]]:
 def read_jobs_to_repeat(txn: ReadTransaction, node: NodeId) -> list[Job]:
     """Return a node's jobs as another machine must set them up. Shares and the address may have changed since."""
     folders = {share.name: share.folder for share in shares_in(txn.table).values() if share.node == node.hex()}
-    address = read_settings(txn, ADDRESS_OWNER)
     jobs = []
     for job in read_jobs(txn).get(node.hex(), ()):
         if job.kind == SMB_SHARE and job.name in folders:
             jobs.append(replace(job, subject=folders[job.name] or "/"))
         elif job.kind != LEASE:
             jobs.append(job)
-        elif address.keys() >= {"name", "ip"}:
-            name = address["name"].partition(":")[0].removesuffix(".local")
-            jobs.append(Job(LEASE, name, (f"--ip={address['ip']}",)))
+        else:
+            jobs += _read_lease_job(txn)
     return jobs
+
+
+def read_standby_jobs(txn: ReadTransaction, members: Iterable[NodeId]) -> list[Job]:
+    """Return the jobs with which a machine would serve all that the members serve at the pool's address."""
+    recorded = read_jobs(txn)
+    servers = [job for member in members for job in recorded.get(member.hex(), ()) if job.kind == SMB_USERS]
+    jobs = _read_lease_job(txn)
+    if servers:
+        requires_encryption = any("--encrypt" in job.options for job in servers)
+        jobs.append(Job(SMB_USERS, options=("--encrypt",) if requires_encryption else ()))
+    return jobs
+
+
+def _read_lease_job(txn: ReadTransaction) -> list[Job]:
+    address = read_settings(txn, ADDRESS_OWNER)
+    if not address.keys() >= {"name", "ip"}:
+        return []
+    name = address["name"].partition(":")[0].removesuffix(".local")
+    return [Job(LEASE, name, (f"--ip={address['ip']}",))]
 
 
 def _with_sudo_for_root(command: str, *, needs_root: bool = False) -> str:
@@ -126,18 +159,29 @@ def describe_steps(jobs: Iterable[Job], as_typed: Callable[..., str] = _with_sud
     return steps
 
 
+def command_for_root(job: Job) -> str:
+    """Return the shell command that sets a job up, or "" if the owner must complete that command."""
+    if job.kind == OFFSITE or job.lacks_options or not _is_known(job):
+        return ""
+    return _describe(job, lambda command, **_: command)[1]
+
+
+def _is_known(job: Job) -> bool:
+    known_options = _OPTIONS.get(job.kind, "").split()
+    return job.kind in _OPTIONS and all(option.partition("=")[0] in known_options for option in job.options)
+
+
 def _describe(job: Job, as_typed: Callable[..., str]) -> tuple[str, str]:
     def for_root(command: str) -> str:
         return as_typed(command, needs_root=True)
 
-    known_options = _OPTIONS.get(job.kind, "").split()
-    if job.kind not in _OPTIONS or any(option.partition("=")[0] not in known_options for option in job.options):
+    if not _is_known(job):
         return "repeat a job for which this release has no command", repr(
             " ".join([job.kind, job.subject, *job.options])
         )
     if job.kind == SMB_USERS:
         enable = shlex.join(["ralnode", "smb", "enable", *job.options])
-        return "serve SMB, which works for each user after one sign-in on the page", for_root(enable)
+        return "serve SMB to the pool's users", for_root(enable)
     if job.kind == SMB_SHARE:
         add = spell_command("smb add", job.subject, f"--name={job.name}", *job.options)
         return "add a share, once its Unix account exists", for_root(add)

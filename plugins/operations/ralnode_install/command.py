@@ -16,12 +16,14 @@ import typer
 
 from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.cli.advice import with_sudo
-from ralnode.cli.confirmation import Yes, confirm
+from ralnode.cli.client import NodeClient
+from ralnode.cli.confirmation import Yes, confirm, is_typed_by_hand
 from ralnode.cli.context import global_options
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
+from ralnode.core.config.effective import load as load_config
 from ralnode.identity import last_start
 from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import is_occupied
@@ -38,6 +40,7 @@ from ralnode_install.encryption import steps as encryption
 from ralnode_install.encryption.commands import KeyFile
 from ralnode_install.findings import describe_disk, describe_services_off, find_rooms, next_step, was_uninstalled
 from ralnode_install.install_steps import RELOAD, check, install_steps, packaged_install_steps
+from ralnode_install.member_jobs import MemberJobs
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.node_replacement import is_service_in_use, plan_replacement
 from ralnode_install.plan import Plan, StepReport, carry_out
@@ -113,6 +116,18 @@ def command(
             help="Join a pool, as `ralnode join` does, and start the service. Without CODE, it asks or reads standard input.",
         ),
     ] = None,
+    standby: Annotated[
+        bool | None,
+        typer.Option(
+            "--standby/--no-standby",
+            help="Stand by for the pool's SMB shares and IP address, and install Samba if it is missing.",
+            show_default="--join asks at a prompt",
+        ),
+    ] = None,
+    predecessor: Annotated[
+        str | None,
+        typer.Option("--replace", metavar="OLD", help="Then do `ralnode replace OLD`, and offer that machine's jobs."),
+    ] = None,
     yes: Yes = False,
     postinst: Annotated[bool, typer.Option("--postinst", hidden=True, help="For the Debian package.")] = False,
 ) -> None:
@@ -128,7 +143,9 @@ def command(
     Examples:
       sudo ./ralnode install --now --disk /mnt/disk1
       sudo ./ralnode install --now --disk /mnt/disk1 --join
+      sudo ./ralnode install --now --disk /mnt/disk1 --join --replace attic
       sudo ./ralnode install --now --disk /mnt/disk1 --encrypt
+      sudo ralnode install --standby     on a member
       ./ralnode install --dry-run
       sudo ralnode install --new-node    on the copy of a machine
     """
@@ -146,7 +163,8 @@ def command(
         encrypt=encrypt,
     )
     installation = _Installation(layout, this_program(), choice, wanted_key_file, yes, global_options(ctx).json)
-    installation.check(joins=bool(join))
+    wants_jobs = bool(standby) or predecessor is not None
+    installation.check(joins=bool(join), wants_jobs=wants_jobs)
     if join == ASK:
         code = read_join_code([])
     if postinst and not dry_run:
@@ -156,7 +174,13 @@ def command(
     reports = installation.carry_out(nodes)
     if layout.is_running_system and not dry_run:
         installation.await_pool(nodes)
-    installation.report(nodes, reports)
+    if dry_run and wants_jobs:
+        nodes.notes.append("a dry run leaves --standby and --replace out")
+    installation.report(nodes, reports, has_more_work=wants_jobs)
+    if layout.is_running_system and not dry_run and (code or wants_jobs):
+        # No released script types the code into a terminal, so whoever has done so can answer further questions.
+        is_attended = is_typed_by_hand() or (join == ASK and sys.stdin.isatty())
+        installation.set_up_jobs(standby, predecessor, is_attended=is_attended)
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,13 +200,13 @@ class _Installation:
         has_package = self.layout.debian_program.exists()
         return has_package and bool(self.program.build) and self.program.build == build_of(self.layout.debian_share_dir)
 
-    def check(self, *, joins: bool) -> None:
+    def check(self, *, joins: bool, wants_jobs: bool) -> None:
         """Raise RalnodeError if the options contradict each other, or if this user cannot install this program here."""
         layout, choice = self.layout, self.choice
         if choice.folder and (choice.is_new or layout.is_image):
             raise UsageError("--from cannot be combined with --new-node or --root. Nothing was changed")
-        if joins:
-            joining.check_systemd(layout)
+        if joins or wants_jobs:
+            joining.check_systemd(layout, "--join" if joins else "--standby or --replace")
         if choice.disk and layout.is_image:
             raise UsageError("--disk cannot be combined with --root. Nothing was changed")
         if layout.is_image and (choice.encrypt is not None or self.wanted_key_file):
@@ -261,7 +285,7 @@ class _Installation:
             nodes.outcome = restarts.wait_for_pool(self.layout) or nodes.outcome
         nodes.notes += running_mounts.describe_replaced(self.layout)
 
-    def report(self, nodes: Plan, reports: list[StepReport]) -> None:
+    def report(self, nodes: Plan, reports: list[StepReport], *, has_more_work: bool = False) -> None:
         """Print the state of the nodes and the next step. Raise RalnodeError if a node was not moved or restarted."""
         layout, dry_run = self.layout, self.choice.dry_run
         rooms = {} if dry_run else find_rooms(layout, nodes)
@@ -276,7 +300,7 @@ class _Installation:
         if self.is_json:
             show_json(installed)
         else:
-            _print_findings(installed, self.program.version, has_faults=bool(nodes.faults))
+            _print_findings(installed, self.program.version, is_finished=not (nodes.faults or has_more_work))
         if nodes.faults:
             raise LocalError(
                 "; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items())
@@ -288,6 +312,13 @@ class _Installation:
             typer.echo(clean(nodes.outcome) or next_step(layout, self.choice.disk, shows_code=shows_code))
             if sign_in := describe_sign_in(layout):
                 typer.echo(sign_in)
+
+    def set_up_jobs(self, stands_by: bool | None, predecessor: str | None, *, is_attended: bool) -> None:
+        """Make this member a standby or a successor, as far as the owner wants that."""
+        client = NodeClient([self.layout.control_socket(self.layout.config)])
+        page_port = load_config({}, path=self.layout.config).node.page_port
+        may_ask = is_attended and not (self.yes or self.is_json)
+        MemberJobs(client, page_port, stands_by, predecessor, self.yes, may_ask, self.is_json).set_up()
 
 
 def _prepare_for_package(layout: Layout) -> None:
@@ -328,9 +359,9 @@ def _is_change(report: StepReport) -> bool:
     return report.state != "kept" and report.what not in (RELOAD, restarts.UPDATE_SHARES)
 
 
-def _print_findings(installed: Installed, version: str, *, has_faults: bool) -> None:
+def _print_findings(installed: Installed, version: str, *, is_finished: bool) -> None:
     has_changed = any(map(_is_change, installed.steps))
-    if not has_changed and not has_faults:
+    if not has_changed and is_finished:
         typer.echo(f"ralnode {version} is already installed; there is nothing to do")
     for room in installed.nodes if has_changed else ():
         typer.echo(clean(describe_room(room)))

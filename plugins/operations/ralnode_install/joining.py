@@ -19,9 +19,9 @@ from ralnode.util.phrases import join_words
 from ralnode_install.plan import Plan
 
 
-def check_systemd(layout: Layout) -> None:
+def check_systemd(layout: Layout, option: str) -> None:
     if not layout.is_running_system:
-        raise UsageError("--join needs a running systemd, and cannot be combined with --root. Nothing was changed")
+        raise UsageError(f"{option} needs a running systemd, and cannot be combined with --root. Nothing was changed")
 
 
 def join_step(code: JoinCode, plan: Plan, *, accepts_plain: bool = False) -> Step:

@@ -14,7 +14,7 @@ from ralnode.control.commands.lookup import find_node
 from ralnode.internal import jobs
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode.internal.jobs import Job
-from ralnode.internal.pool_drive import DriveElection
+from ralnode.internal.pool_drive import ADDRESS_OWNER, DriveElection
 from ralnode.status.text import with_remarks
 from ralnode.util.phrases import join_words
 from ralnode.util.ticks import next_tick
@@ -43,10 +43,36 @@ async def list_jobs(node: NodeAccess, params: JobsParams) -> dict[str, list[str]
     return {"steps": jobs.describe_steps(recorded)}
 
 
+@dataclass(frozen=True, slots=True)
+class OfferParams:
+    node: str = ""
+    """The id of the node that this one replaces, if any."""
+
+
+async def offer_jobs(node: NodeAccess, params: OfferParams) -> jobs.JobOffer:
+    """Show the jobs that would make this node a standby, and the successor of another."""
+    await node.catch_up.pull_from_members()
+    is_behind = node.catch_up.is_behind()
+    members = node.engine.nodes()
+    standby = await node.namespace.read(partial(jobs.read_standby_jobs, members=[info.id for info in members]))
+    inherited = []
+    if params.node:
+        old_jobs = await node.namespace.read(partial(jobs.read_jobs_to_repeat, node=find_node(members, params.node).id))
+        own_jobs = await node.namespace.read(partial(jobs.read_jobs_to_repeat, node=node.identity.id))
+        inherited = [job for job in old_jobs if job not in own_jobs and job.kind not in jobs.STANDBY_KINDS]
+    address = await node.api.pool_settings(ADDRESS_OWNER)
+    port = address.get("name", "").partition(":")[2]
+    page_port = int(port) if port.isdecimal() else 0
+    return jobs.JobOffer(is_behind, len(members) < 2, tuple(standby), tuple(inherited), page_port)
+
+
 class JobsExtension(NodeExtension):
     """The extension that every node loads through the entry point group `ralnode.extensions`."""
 
-    commands = (NodeCommand("jobs.list", list_jobs, JobsParams, from_page=True),)
+    commands = (
+        NodeCommand("jobs.list", list_jobs, JobsParams, from_page=True),
+        NodeCommand("jobs.offer", offer_jobs, OfferParams),
+    )
 
     def __init__(self, node: NodeAccess) -> None:
         super().__init__(node)

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from ralnode.cli.advice import with_sudo
+from ralnode.cli.client import NodeClient
 from ralnode.cli.confirmation import OneCopy, Yes, confirm_risk
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
@@ -32,13 +33,17 @@ def command(
       ralnode replace attic
       ralnode replace attic --node attic-new
     """
+    show(ctx, take_over(node_client(ctx), old, one_copy=one_copy, yes=yes), format_replaced)
+
+
+def take_over(client: NodeClient, old: str, *, one_copy: bool, yes: bool) -> ReplacedAnswer:
+    """Replace a machine, but ask first if files would be unreadable."""
     params = {"node": old, "one_copy": one_copy}
-    client = node_client(ctx)
     confirm_risk(client, "preview_replace", params, "replace", yes=yes)
-    show(ctx, client.ask(ReplacedAnswer, "replace", params), _format)
+    return client.ask(ReplacedAnswer, "replace", params)
 
 
-def _format(answer: ReplacedAnswer) -> str:
+def format_replaced(answer: ReplacedAnswer) -> str:
     new, old = clean(answer.node), clean(answer.old)
     if new == old:
         old = f"the earlier {old}"

@@ -184,7 +184,7 @@ def test_a_used_disk_shows_nothing_and_the_paper_alone_opens_it(machine, tmp_pat
 @pytest.fixture
 def encrypted_member(machine, monkeypatch):
     """Return a function that starts the first node of a pool on an encrypted disk, for `machine` to join."""
-    monkeypatch.setattr(command.joining, "check_systemd", lambda _: None)
+    monkeypatch.setattr(command.joining, "check_systemd", lambda *_: None)
     with ExitStack() as stack:
 
         def start(program=SOURCE):

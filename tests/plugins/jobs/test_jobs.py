@@ -14,6 +14,7 @@ from ralnode.control.commands.registry import run
 from ralnode.internal import jobs
 from ralnode.internal.jobs import Job, describe_steps, watch_job
 from ralnode.internal.system.mount_units import parse_unit
+from ralnode.protocol.jsonable import from_jsonable
 from ralnode_jobs import extension
 
 WATCH = watch_job(
@@ -84,6 +85,14 @@ async def test_the_jobs_of_a_dead_machine_are_named_until_a_successor_of_its_nam
             "sudo ralnode address set ralnode --ip=192.168.1.250",
             "sudo ralnode smb add renamed --name=photos --user=anna",
             "sudo ralnode smb enable",
+        ]
+        give_jobs(successor, WATCH, Job(jobs.SMB_USERS, options=("--encrypt",)), Job(jobs.LEASE))
+        await until(lambda: "nas is offline, so" in (words := words_of(attic.status())) and "watched" not in words)
+        offer = from_jsonable(jobs.JobOffer, await run(successor, "jobs.offer", {"node": replaced["old_id"]}))
+        assert [jobs.command_for_root(job) for job in (*offer.standby, *offer.inherited)] == [
+            "ralnode address set ralnode --ip=192.168.1.250",
+            "ralnode smb enable --encrypt",
+            "ralnode smb add renamed --name=photos --user=anna",
         ]
         give_jobs(successor, WATCH, Job(jobs.SMB_USERS), Job(jobs.LEASE))
         await until(lambda: "nas is offline, so an SMB share is down there." in words_of(attic.status()))

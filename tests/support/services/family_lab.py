@@ -2,6 +2,7 @@
 
 Two users work in one folder through SMB and the page while an administrator renames it. Then the machine that holds the
 pool's name is switched off during an upload. tests/system/systemd-test runs this file, which needs what guide_lab.py needs.
+The trials of standby_lab.py follow, on fresh machines.
 """
 
 import hashlib
@@ -19,6 +20,7 @@ from playwright.sync_api import sync_playwright
 from waits import wait_for
 
 from ralnode_smb.samba import INSTALL_COMMAND
+from services import standby_lab
 from services.guide_lab import PATIENCE_SECONDS, boot_lab
 
 POOL = ("nas", "attic", "garage")
@@ -185,6 +187,7 @@ def main():
             pages = {user: sign_in(browser, user) for user in ("boss", "parent", "teen")}
             rename_during_work(family, pages)
             switch_off_during_upload(family, pages["teen"])
+    standby_lab.main()
 
 
 if __name__ == "__main__":

@@ -40,6 +40,7 @@ JOIN_QUESTION = r"join code \(it is not shown\): \Z"
 PLACEHOLDERS = {
     "TIME": r"^(\d{4}-\S+T\S+)$",
     "CODE": r"\b(ral1\w{20,})",
+    "FINGERPRINT": r"send-passwords\s+([0-9a-f]{24})",
     "SECRET": r"(?im)^ *(?:password|secret[a-z ]*):? +(\S{20,})$",
 }
 """The words that a reader replaces with something that an earlier command has printed. `CODE` is pasted at a prompt."""
