@@ -19,6 +19,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
+from ralnode.access.smb_passwords import KEYS_OWNER
 from ralnode.api import NodeId, PeerError
 from ralnode.internal.pool_drive import ADDRESS_OWNER
 from ralnode.namespace.model.pool_settings import VALUE_BYTES_MAX, read_settings, write_settings
@@ -135,6 +136,13 @@ def read_standby_jobs(txn: ReadTransaction, members: Iterable[NodeId]) -> list[J
         requires_encryption = any("--encrypt" in job.options for job in servers)
         jobs.append(Job(SMB_USERS, options=("--encrypt",) if requires_encryption else ()))
     return jobs
+
+
+def has_unrecorded_server(txn: ReadTransaction, members: Iterable[NodeId]) -> bool:
+    """Tell whether one of the members has enabled SMB for the users, but has not recorded that job yet."""
+    recorded = read_jobs(txn)
+    servers = read_settings(txn, KEYS_OWNER).keys() & {member.hex() for member in members}
+    return any(all(job.kind != SMB_USERS for job in recorded.get(server, ())) for server in servers)
 
 
 def _read_lease_job(txn: ReadTransaction) -> list[Job]:

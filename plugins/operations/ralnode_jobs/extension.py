@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -20,6 +21,8 @@ from ralnode.util.phrases import join_words
 from ralnode.util.ticks import next_tick
 
 POLL_SECONDS: Final = 3.0
+_RECORD_SECONDS_MAX: Final = 20
+"""The longest wait for a peer to record that it serves SMB. It looks at its units only every ten seconds."""
 _NOUNS: Final = {
     jobs.SMB_USERS: ("SMB for the pool's users", ""),
     jobs.SMB_SHARE: ("an SMB share", "SMB shares"),
@@ -52,6 +55,10 @@ class OfferParams:
 async def offer_jobs(node: NodeAccess, params: OfferParams) -> jobs.JobOffer:
     """Show the jobs that would make this node a standby, and the successor of another."""
     await node.catch_up.pull_from_members()
+    for _ in range(_RECORD_SECONDS_MAX):
+        if not await node.namespace.read(partial(jobs.has_unrecorded_server, members=list(node.engine.live_others()))):
+            break
+        await asyncio.sleep(1)
     is_behind = node.catch_up.is_behind()
     members = node.engine.nodes()
     standby = await node.namespace.read(partial(jobs.read_standby_jobs, members=[info.id for info in members]))

@@ -1,14 +1,17 @@
 """The pool remembers each machine's jobs. tests/support/services/drive_lab.py types the printed commands."""
 
+import asyncio
 import shlex
 from contextlib import AsyncExitStack
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 from pools.home_nodes import Home, know_each_other
 from pools.status_words import words_of
 from waits import until
 
+from ralnode.access.smb_passwords import KEYS_OWNER
 from ralnode.api import Liveness, RefusedError
 from ralnode.control.commands.registry import run
 from ralnode.internal import jobs
@@ -101,3 +104,17 @@ async def test_the_jobs_of_a_dead_machine_are_named_until_a_successor_of_its_nam
         assert nas.identity.id.hex() not in await attic.namespace.read(jobs.read_jobs)
         with pytest.raises(RefusedError, match="cannot replace itself"):
             await run(attic, "replace", {"node": "attic"})
+
+
+@pytest.mark.slow
+async def test_a_standby_is_offered_smb_that_a_peer_has_only_just_enabled(tmp_path, monkeypatch):
+    monkeypatch.setattr(extension, "POLL_SECONDS", 0.1)
+    monkeypatch.setattr(jobs, "has_unrecorded_server", look := Mock(wraps=jobs.has_unrecorded_server))
+    home, job = Home(tmp_path), Job(jobs.SMB_USERS, options=("--encrypt",))
+    async with home.node("attic") as attic, home.node("nas") as nas:
+        await until(lambda: know_each_other(attic, nas))
+        await nas.api.change_pool_settings(KEYS_OWNER, {nas.identity.id.hex(): "a key"})
+        offer = asyncio.create_task(run(attic, "jobs.offer", {}))
+        await until(lambda: look.call_count > 1 or offer.done())
+        monkeypatch.setattr(nas.extensions.loaded["watch"], "jobs", lambda: [job])
+        assert from_jsonable(jobs.JobOffer, await offer).standby == (job,)

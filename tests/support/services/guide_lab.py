@@ -35,7 +35,7 @@ PATIENCE_SECONDS = 180
 SETTLING_SECONDS = 45
 """How long a report may lag behind a change that has already been waited for."""
 
-ANSWERS = {r"(?i)password[^\n]*: ?\Z": "correct horse battery", r"(?i)\[y/n\]:? \Z": "y"}
+ANSWERS = {r"(?i)password[^\n]*(?<!y/n\]): ?\Z": "correct horse battery", r"(?i)\[y/n\]:? \Z": "y"}
 JOIN_QUESTION = r"join code \(it is not shown\): \Z"
 PLACEHOLDERS = {
     "TIME": r"^(\d{4}-\S+T\S+)$",
