@@ -2,6 +2,10 @@
 
 A *save* is everything that a program writes to a file between opening and closing it. Its last version is *closed*, and
 the earlier ones are *open*. The package `retention` thins out marked rows by other rules than unmarked ones.
+
+A mount for SMB also marks each version *unfinished* that it stores before the client has closed the file, since the
+client may have gone on at another machine. Such a version yields to concurrent changes: sync/unfinished_versions.py
+sees to that in a merge, and the mount's node/versions.py in a commit.
 """
 
 from __future__ import annotations
@@ -13,6 +17,8 @@ from ralnode.namespace.model.rows import Row, decode_facts
 
 MARK: Final = "mount version"
 """The name of the mark in `Facts.meta`. Its space keeps S3 clients from setting it."""
+UNFINISHED: Final = f"{MARK} unfinished"
+"""The name of the further mark of an unfinished version. By its prefix, it survives the same writes as `MARK`."""
 
 
 class Mark(NamedTuple):
@@ -41,6 +47,11 @@ def _decode_mark(facts: bytes) -> Mark | None:
         return Mark(int(save_ms, 16), int(draft, 16))
     except KeyError, ValueError:
         return None
+
+
+def is_unfinished(row: Row | None) -> bool:
+    """Tell whether a row was stored while an SMB client had not closed its file."""
+    return row is not None and UNFINISHED.encode() in row.facts and UNFINISHED in decode_facts(row.facts).meta
 
 
 def is_same_save(one: Row, other: Row) -> bool:

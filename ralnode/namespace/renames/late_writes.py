@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from ralnode.api import RalnodeError, Root
 from ralnode.namespace.model.conflicts import resolve
 from ralnode.namespace.model.encodings import CONFLICT_COPY, HIDDEN_ROW, until_offset_ms
+from ralnode.namespace.model.mount_marks import is_unfinished
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, folders_above, node_of, split
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.renames.heard_moves import follow_moves
@@ -33,6 +34,8 @@ class _LateWrite(NamedTuple):
 
     row: Row
     target: str
+    has_rival: bool
+    """Whether the row is a conflict copy, or another file has had one of the paths through which it moves."""
 
 
 def replaced_versions(table: Table, heard: Sequence[Move]) -> Replaced:
@@ -85,11 +88,12 @@ def _plan(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], b
     staying: list[str] = []
     moves = Moves(heard)
     for row in sorted(rows.values(), key=lambda row: (row.path, -row.born)):
-        carrying = [move for move, _ in moves.steps(row.path, 0)]
-        target = follow_moves(batch.table, row.path, carrying)
+        steps = list(moves.steps(row.path, 0))
+        target = follow_moves(batch.table, row.path, [move for move, _ in steps])
         has_returned = moves.carry(row.path, 0) == row.path
         if target != row.path and _can_take_file(batch, target):
-            writes.append(_LateWrite(row, target))
+            has_rival = row.is_conflict_copy or any(batch.table.has_rows_at(path) for _, path in steps)
+            writes.append(_LateWrite(row, target, has_rival))
         elif row.content.kind is not Kind.FOLDER and not has_returned:
             staying.append(row.path)
     if staying:
@@ -132,6 +136,9 @@ def _write_again(batch: WriteBatch, write: _LateWrite, replaced: Replaced) -> st
         there = table.shown_at(target)
         link_facts = there.facts if there and there.content.kind is Kind.LINK else b""
         if there is None or (*split(row.path), there.content.root, link_facts) not in replaced:
+            if write.has_rival and is_unfinished(row):
+                batch.put_aside(target, row.content, row.facts)
+                return target
             target = free_path(table, target, row.content, row.facts)
         batch.put(target, row.content, row.facts, keeps=True)
     except RalnodeError:  # A merge must not fail, so the row returns to its old path, if need be as a conflict copy.

@@ -29,6 +29,7 @@ from ralnode.namespace.model.encodings import (
     SNAPSHOT,
     USERS,
 )
+from ralnode.namespace.model.mount_marks import UNFINISHED
 from ralnode.namespace.model.moved_rights import end_revoked
 from ralnode.namespace.model.policy import path_in
 from ralnode.namespace.model.quota import NamespaceQuota
@@ -47,6 +48,7 @@ from ralnode.namespace.model.table import within
 from ralnode.namespace.renames.late_changes import LateChanges
 from ralnode.namespace.sync.delta import FRAME_ROWS, ChangedRow, Delta
 from ralnode.namespace.sync.outdated_amendments import OutdatedAmendments
+from ralnode.namespace.sync.unfinished_versions import UnfinishedVersions
 from ralnode.namespace.write.add_wins import AddWinsResolver
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -116,6 +118,8 @@ class _Merge:
         self._joins: dict[Dot, tuple[int, ...]] = {}
         """The records for the temporary table `joined`, of the rows that `_write_joins` has yet to update."""
         self._amendments = OutdatedAmendments(batch, self._vector, (row for row, _ in delta.rows(AMENDMENT)))
+        unfinished = (row for row, _ in delta.rows(UNFINISHED))
+        self._unfinished = UnfinishedVersions(batch, self._vector, delta.vector, unfinished)
         self._policy_paths: set[str] = set()
         self._has_changed_rights = False
         self._late_changes = LateChanges(batch, self._vector, (row for row, _ in delta.rows(RENAMES)))
@@ -134,6 +138,7 @@ class _Merge:
             self._touch_known(*within(path))
         batch = self._batch
         revived = self._add_wins.finish()
+        self._unfinished.settle()
         batch.endings.keep_in_trash(
             self._without_moved(row for row in self._lost if row.id not in revived), self._latest
         )
@@ -206,8 +211,10 @@ class _Merge:
         self._flush()
 
     def _merge_row(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[Writer, int]]) -> None:
-        if mine is None and self._is_known(theirs.id):
-            return  # this node has dropped the row
+        if self._is_known(theirs.id):
+            self._unfinished.take(theirs, mine)
+            if mine is None:
+                return  # this node has dropped the row
         self._add_wins.take(mine, theirs)
         if mine is not None and mine.ended != NEVER:
             self._late_changes.deletions.take(mine, theirs, changes)
@@ -270,6 +277,7 @@ class _Merge:
                         self._note(row)
                         rows.touch(row.path, row.content.root)
                         self._add_wins.take_expired(row)
+                        self._unfinished.take(row, None)
                         if row.ended == NEVER and _is_file(row):
                             self._lost.append(row)
                     rows.queue_drops([(writer_id, row.id.number) for row in gone])

@@ -163,6 +163,19 @@ class WriteBatch:
             self.rows.clock += 1
         return self.rows.insert_live(path, content, facts)
 
+    def put_aside(self, path: str, content: Content, facts: bytes) -> Row:
+        """Write a conflict copy of a path, which never takes the plain name. Raises what `put` raises."""
+        self.checks.check_name(path)
+        self.checks.check_folders_above(path)
+        row = Row(self.put_new(path, content, facts), path, content, facts, self.clock)
+        self.set_aside(row)
+        return row
+
+    def set_aside(self, row: Row) -> None:
+        """Make a live row a conflict copy for good."""
+        self.rows.update([row], encodings.FLAG_CONFLICT_COPY)
+        self.touched.add_roots(resolve_one(self.table, row.path))
+
     def mark_folder(self, path: str, *, is_marked: bool, facts: Facts = NO_FACTS) -> None:
         """Set or clear the mark of a folder; see namespace/model/folders.py. Raises BadNameError, UsageError, and OccupiedError for a file."""
         self.checks.check_name(path)
