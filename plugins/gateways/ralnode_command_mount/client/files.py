@@ -18,12 +18,12 @@ from typing import Any, Final, TypeVar
 from ralnode_command_mount.client.connection import NodeAwayError
 from ralnode_command_mount.client.content import Target, leaf_count
 from ralnode_command_mount.client.editor import Editor
-from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
+from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, Save, refusal
 from ralnode_command_mount.client.names import NameHandlers
 from ralnode_command_mount.client.presentation import Presentation
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.client.reports import Reports
-from ralnode_command_mount.fuse import abi
+from ralnode_command_mount.fuse import abi, callers
 from ralnode_command_mount.fuse.abi import Request
 from ralnode_command_mount.fuse.session import Answer, Session
 from ralnode_command_mount.messages import LEAF_BYTES, MISSING_ROOT, Attributes
@@ -72,6 +72,8 @@ class FileHandlers:
         inode = self._names.add_new(parent, entry)
         self._editor.attach(inode, content)
         await self._editor.anchors.add(inode)
+        if anchor := self._editor.anchors.of(inode):
+            inode.editable().created_mark = anchor.mark
         return self._presentation.entry_out(inode) + self._opened(inode, _WRITING)
 
     async def open(self, request: Request, flags: int) -> bytes:
@@ -121,7 +123,9 @@ class FileHandlers:
 
     def _opened(self, inode: Inode, handle: int) -> bytes:
         (edits := inode.editable()).open_count += 1
-        edits.writer_count += handle == _WRITING
+        if handle == _WRITING:
+            edits.writer_count += 1
+            edits.save = Save.OPEN
         self.open_inodes.add(inode)
         return abi.OPEN_OUT.pack(handle, abi.KEEP_CACHE | (abi.NO_FLUSH if handle == _READING else 0))
 
@@ -225,11 +229,24 @@ class FileHandlers:
         """Commit at `close`. A shell closes a duplicate before it writes, so a mere O_TRUNC waits for the last close."""
         inode = self._inodes[request.inode_id]
         if handle == _WRITING:
+            is_abandoned = self._presentation.is_for_smb and self._is_abandoning(request)
             async with (edits := inode.editable()).lock:
+                if is_abandoned:
+                    edits.save = Save.ABANDONED
+                elif edits.writer_count == 1:
+                    edits.save = Save.CLOSED
                 if not self._editor.waits_for_last_close(inode):
                     await self._editor.commit(inode)
                     if edits.open_count > 1:  # this is a finished save, which the other programs must not thin out
                         edits.transient = ()
+
+    def _is_abandoning(self, request: Request) -> bool:
+        """Tell whether a `close` comes from the end of an SMB session, and not from its client.
+
+        Samba serves a client as the share's user, but cleans up after one as root.
+        """
+        is_cleanup = request.uid == 0 and self._presentation.uid != 0 and callers.is_samba(request.pid)
+        return is_cleanup or callers.is_killed(request.pid)
 
     async def fsync(self, request: Request) -> None:
         inode = self._inodes[request.inode_id]
@@ -244,6 +261,8 @@ class FileHandlers:
 
     async def _release(self, inode: Inode, handle: int) -> None:
         async with (edits := inode.editable()).lock:
+            if handle == _WRITING and edits.writer_count == 1 and edits.save is Save.OPEN:
+                edits.save = Save.CLOSED  # at its `close`, another handle was not released yet
             if handle == _WRITING or edits.open_count == 1:
                 await self._editor.finish(inode)
             edits.open_count -= 1

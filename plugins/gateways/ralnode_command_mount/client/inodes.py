@@ -16,6 +16,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
+from enum import Enum, auto
 from itertools import count, islice
 from typing import TYPE_CHECKING, Final
 
@@ -43,6 +44,15 @@ def refusal(code: int) -> OSError:
     return OSError(code, os.strerror(code))
 
 
+class Save(Enum):
+    """How far the programs have come that write a file."""
+
+    OPEN = auto()
+    CLOSED = auto()
+    ABANDONED = auto()
+    """The file was closed for its writer, because that was killed or its SMB session ended."""
+
+
 class Edits:
     """The state of an inode that this mount has opened or changed."""
 
@@ -50,6 +60,8 @@ class Edits:
         "conflict_at",
         "content",
         "created_at",
+        "created_mark",
+        "has_unfinished_version",
         "has_unstored_time",
         "is_interrupted",
         "is_setting_acl",
@@ -57,6 +69,7 @@ class Edits:
         "lock",
         "lost_errno",
         "open_count",
+        "save",
         "transient",
         "transient_since",
         "writer_count",
@@ -68,6 +81,11 @@ class Edits:
         """Held by whoever changes the inode, or reads its edited content. Take it before the `PathLock`."""
         self.content: EditedContent | None = None
         """The changes that are not committed yet, if there are any."""
+        self.save = Save.CLOSED
+        self.has_unfinished_version = False
+        """Whether the last commit was unfinished, so that the node must be told when the file is closed."""
+        self.created_mark = 0
+        """The pool's moment at which this mount created the file, or 0 if that is unknown."""
         self.has_unstored_time = False
         """Whether a folder's modification time is newer here than in the pool; see folder_times.py."""
         self.is_interrupted = False

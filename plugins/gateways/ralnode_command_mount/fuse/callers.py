@@ -27,6 +27,11 @@ def is_killed(thread_id: int) -> bool:
         return False
 
 
+def is_samba(thread_id: int) -> bool:
+    """Tell whether a thread is named as smbd's processes are. Any program can take that name, so it must grant nothing."""
+    return program_name(thread_id).startswith(b"smbd")
+
+
 def program_name(thread_id: int) -> bytes:
     """Return the name that `ps` shows for a thread, or nothing if this process cannot see it. This never waits."""
     try:

@@ -22,14 +22,15 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.posix_facts import facts_with, xattr_room
 from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.attributes import Write, carry
-from ralnode.namespace.model.mount_marks import mark_of
-from ralnode.namespace.model.rows import Content, Kind, Row, split
+from ralnode.namespace.model.mount_marks import UNFINISHED, is_unfinished, mark_of
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.retention.mount_history import MountHistory, keep_briefly
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.util.folders import joined
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import XATTR_BYTES_MAX, Attributes, Written
+from ralnode_command_mount.node import unfinished_versions
 from ralnode_command_mount.node.attributes import entry_of_row, other_facts
 from ralnode_command_mount.node.renames import RenameFollower
 from ralnode_command_mount.node.transient_versions import is_from_draft, is_transient, next_mark
@@ -78,6 +79,8 @@ class Changes:
 
         def work(batch: WriteBatch) -> Written | OSError:
             path = self.renames.follow(batch.table, request).path  # the request may have waited behind a rename
+            if request.finishes:
+                return self._finish(batch, path, request)
             if (found := _stat(batch, path)) is None:
                 return _error(errno.ENOENT)
             current = entry_of_row(found.name, found.row)
@@ -97,6 +100,24 @@ class Changes:
         # The answer may precede the write to the disk, because the mount sends `Flush` at every `fsync`.
         may_defer = _streams_of(attributes) == _streams_of(request.before)
         return _answer(await self._namespace.change(work, may_defer=may_defer))
+
+    def _finish(self, batch: WriteBatch, path: str, request: messages.SetAttributes) -> Written | OSError:
+        """Write an unfinished version again without that mark. It gets its name back unless a finished file has that."""
+        set_aside = unfinished_versions.find_set_aside(batch, path, lambda row: row.content.root == request.root)
+        if set_aside:
+            unfinished_versions.free_name(batch, path, (request.root,))
+        found = _stat(batch, path)
+        row = found.row if found else next(iter(set_aside), None)
+        if row is None or row.content.root != request.root or not is_unfinished(row):
+            return _error(errno.ESTALE)
+        facts = decode_facts(row.facts)
+        meta = {name: value for name, value in facts.meta.items() if name != UNFINISHED}
+        with batch.checks.restoring():
+            batch.put(path, row.content, encode_facts(replace(facts, meta=meta)), may_amend=True)
+        unfinished_versions.end_set_aside(batch, set_aside)
+        if found:
+            self._history.note_written(batch, path, row, is_open=is_transient(row, request.transient))
+        return written_at(batch, path)
 
     async def touch_folder(self, request: messages.TouchFolder) -> None:
         def work(batch: WriteBatch) -> None:

@@ -11,7 +11,8 @@ from ralnode.api import Facts, Root
 from ralnode.internal.posix_facts import facts_with
 from ralnode.namespace.model import patches
 from ralnode.namespace.model.attributes import HOLE_BYTES, PATCH, POSIX, surviving
-from ralnode.namespace.model.rows import LARGE, Content, Kind, Row, conflict_copy_path, encode_facts
+from ralnode.namespace.model.mount_marks import UNFINISHED, is_unfinished
+from ralnode.namespace.model.rows import LARGE, Content, Kind, Row, conflict_copy_path, encode_facts, split
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode.namespace.write import quota_reservations
@@ -19,6 +20,7 @@ from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.quota_reservations import NewVersion
 from ralnode_command_mount import messages
 from ralnode_command_mount.messages import LEAF_BYTES, Written
+from ralnode_command_mount.node import unfinished_versions
 from ralnode_command_mount.node.attributes import entry_of_row
 from ralnode_command_mount.node.changes import written_at
 from ralnode_command_mount.node.leaves import Assembly, LostContentError
@@ -73,6 +75,9 @@ class VersionWriter:
     def _write(self, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch) -> Written:
         request = self.request
         marks = self._patch_mark(assembly, content, batch)
+        is_set_aside = unfinished_versions.would_revive(batch, request)
+        continued = unfinished_versions.find_set_aside(batch, request.path, self._is_own)
+        self._free_name(content, batch)
         path = self._free_path(content, batch)
         replaced = batch.table.shown_at(path)
         continues_save = is_transient(replaced, request.transient)
@@ -86,12 +91,14 @@ class VersionWriter:
 
         # A request that repeats an earlier commit of its draft writes nothing.
         is_repeated = replaced is not None and replaced.content == content and is_from_draft(replaced, request.draft)
-        if is_repeated and stored_attributes == attributes:
+        if is_repeated and stored_attributes == attributes and is_unfinished(replaced) == bool(request.unfinished):
             transient = request.transient if continues_save else ()
             return Written(written_at(batch, path).entry, transient)
 
         # Encode the attributes, the mount's marks, and the facts that survive from the replaced version.
         marks |= next_mark(batch, replaced, request.transient, request.draft).as_meta()
+        if request.unfinished:
+            marks[UNFINISHED] = ""
         if assembly is not None and assembly.hole_bytes:
             marks[HOLE_BYTES] = str(assembly.hole_bytes)
         kept_facts = surviving(replaced, content)
@@ -109,9 +116,27 @@ class VersionWriter:
         with quota_reservations.redeeming(
             batch, self.reservation_key, NewVersion(path, content, facts, continues_save)
         ):
-            batch.put(path, content, facts, is_separate=True, may_thin=False)
+            if is_set_aside:
+                row = batch.put_aside(path, content, facts)
+            else:
+                batch.put(path, content, facts, is_separate=True, may_thin=False)
+        unfinished_versions.end_set_aside(batch, continued)
+        if is_set_aside:
+            return Written(entry_of_row(split(path)[1], row), ())
         self.history.note_written(batch, path, replaced, is_open=continues_save)
         return written_at(batch, path)
+
+    def _is_own(self, row: Row) -> bool:
+        """Tell whether a row is the base of this commit, or the result of an earlier attempt."""
+        is_attempt = self.is_latest_attempt() and is_from_draft(row, self.request.draft)
+        return is_attempt or row.content.root == self.request.base
+
+    def _free_name(self, content: Content, batch: WriteBatch) -> None:
+        """Let the unfinished version of another writer yield, unless this one will never be finished either."""
+        request = self.request
+        is_abandoned = request.unfinished is not None and request.unfinished.is_abandoned
+        if not is_abandoned and not is_from_draft(batch.table.shown_at(request.path), request.draft):
+            unfinished_versions.free_name(batch, request.path, (request.base, content.root))
 
     def _patch_mark(self, assembly: Assembly | None, content: Content, batch: WriteBatch) -> dict[str, str]:
         """Return the metadata by which a quota counts an edit. Raise LostContentError if its base was erased."""

@@ -5,6 +5,7 @@ if those bytes had been stored. So the mount *marks* a stored file before it cha
 removes the mark once the file is closed and stored. The mount that gets the clients refuses a file with a leftover mark.
 
 Each mark is a pool setting, so it outlasts the machine. Its node deletes it ten minutes after its mount has vanished.
+A mount that lives on keeps the mark of a file for as long if the client's session ends without closing it.
 """
 
 from __future__ import annotations
@@ -29,10 +30,9 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.pool_drive import ADDRESS_OWNER
 from ralnode.namespace.model.rows import folders_above
 from ralnode.util.ticks import next_tick
+from ralnode_command_mount.messages import REFUSAL_SECONDS
 
 OWNER: Final = "smb-writes"
-REFUSAL_SECONDS: Final = 600.0
-"""The time for which the marks of a vanished mount count. Clients reconnect within a few minutes, or give up."""
 _EXPIRY_POLL_SECONDS: Final = 15.0
 _DELIVERY_SECONDS: Final = 10.0
 """The longest wait for another SMB server to fetch a mark. By then, a server that has died counts as offline."""
