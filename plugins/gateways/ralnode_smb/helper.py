@@ -24,7 +24,9 @@ from ralnode.internal.system import node_requests
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.lease_unit import accepted_ip
 from ralnode.internal.system.units import systemctl
+from ralnode.util.phrases import counted
 from ralnode_smb import accounts, other_shares, renames, samba, sharing, state, user_shares
+from ralnode_smb.address_sessions import AddressSessions
 from ralnode_smb.messages import NamedShare, NoAnswer, ServingParams, SmbAccounts
 from ralnode_smb.places import Places
 from ralnode_smb.units import socket_of
@@ -47,8 +49,12 @@ def run(places: Places) -> None:
         sharing.drop_missing_module(places)
     except RalnodeError as error:
         _log(f"Cannot check the modules of the shares: {error}")
+    sessions = AddressSessions()
     while True:
         notifier.ping()
+        with suppress(OSError):  # the next round tries again
+            if ended_count := sessions.update(accepted_ip(Layout(places.root))):
+                _log(f"The pool's address has left this machine, which ends {counted(ended_count, 'SMB session')}.")
         if users:
             users.update(time.monotonic())
             users.tell_node()

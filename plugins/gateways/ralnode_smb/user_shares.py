@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -27,6 +27,10 @@ from ralnode_smb.user_plan import SambaPlan, make_plan
 _FORMER_NAMES_MAX: Final = 4096
 """The number of former shares whose names stay reserved. It keeps the node from filling root's disk."""
 _REFUSE_ALL: Final = {"hosts allow": "", "hosts deny": "ALL"}
+_PROBE_CLIENTS: Final = {"socket options": "TCP_NODELAY TCP_KEEPIDLE=10 TCP_KEEPINTVL=10 TCP_KEEPCNT=120"}
+"""A holder that was cut off may keep the address, although its clients have gone on at another machine. Such a client
+answers the next probe with a reset, which ends its session. A silent client keeps its session for 20 minutes.
+"""
 
 
 def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: SambaPlan, pool_ip: str) -> SambaPlan:
@@ -47,7 +51,7 @@ def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: Samba
         pool_names=answer.names,
         is_only_server=not answer.other_machines,
     )
-    _refuse_clients_at(places, pool_ip if plan.conflict else "")
+    _configure_address(places, pool_ip, _REFUSE_ALL if plan.conflict else _PROBE_CLIENTS)
     accounts.write_hashes(places, {login.account: login.nt_hash for login in plan.logins})
     former_names = [name for name in before.folders if comparable(name) not in map(comparable, others)]
     _publish(places, plan, former_names, others, setup)
@@ -62,13 +66,13 @@ def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: Samba
     return plan
 
 
-def _refuse_clients_at(places: Places, ip: str) -> None:
-    """Have Samba refuse all clients at one address of this machine, or at none if `ip` is empty."""
+def _configure_address(places: Places, ip: str, settings: Mapping[str, str]) -> None:
+    """Give Samba settings for the clients at one address of this machine, or at none if `ip` is empty."""
     for file in places.users_config.parent.glob(places.address_config("*").name):
         if file != places.address_config(ip):
             file.unlink()
     if ip:
-        replace_text(places.address_config(ip), configuration.section("global", _REFUSE_ALL))
+        replace_text(places.address_config(ip), configuration.section("global", settings))
 
 
 def close(places: Places, *, is_samba_hung: bool = False) -> None:
@@ -129,7 +133,7 @@ def _publish(
     closed = {name: {"available": "no", "browseable": "no"} for name in unwanted}
     replace_text(places.user_map, _user_map(plan))
     # Samba replaces %i with the address at which a client has connected.
-    by_address = {"global": {"include": str(places.address_config("%i"))}} if plan.conflict else {}
+    by_address = {"global": {"include": str(places.address_config("%i"))}}
     replace_text(places.users_config, "".join(starmap(configuration.section, (by_address | closed | sections).items())))
     found = samba.read_sections(places.samba_config, "the shares of the pool's users")
     if found.get("global", {}).get("username map") != str(places.user_map):
