@@ -44,6 +44,10 @@ def repeat_slowly(node):
     node.put(FILM, content("whole"), may_amend=True)
 
 
+def repeat_the_old_content(node):
+    node.put(FILM, content("old"), encode_facts(Facts(meta=Mark(node.pool.now, 2).as_meta())))
+
+
 def delete(node):
     if not node.table.exists(FILM):
         repeat(node)
@@ -60,6 +64,7 @@ STORIES = [
     ((repeat_slowly,), [(FILM, "whole"), COPY]),
     ((delete,), [COPY]),
     ((repeat, rename_folder), [("films/film", "whole"), MOVED_COPY]),
+    ((repeat_the_old_content, rename_folder), [("films/film", "old"), MOVED_COPY]),
     ((delete, rename_folder), [MOVED_COPY]),
     ((rename_folder, lambda node: node.put("films/film", content("whole"))), [("films/film", "whole"), MOVED_COPY]),
     (

@@ -34,8 +34,7 @@ class _LateWrite(NamedTuple):
 
     row: Row
     target: str
-    has_rival: bool
-    """Whether the row is a conflict copy, or another file has had one of the paths through which it moves."""
+    must_yield: bool
 
 
 def replaced_versions(table: Table, heard: Sequence[Move]) -> Replaced:
@@ -92,8 +91,8 @@ def _plan(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], b
         target = follow_moves(batch.table, row.path, [move for move, _ in steps])
         has_returned = moves.carry(row.path, 0) == row.path
         if target != row.path and _can_take_file(batch, target):
-            has_rival = row.is_conflict_copy or any(batch.table.has_rows_at(path) for _, path in steps)
-            writes.append(_LateWrite(row, target, has_rival))
+            must_yield = is_unfinished(row) and _has_rival(batch.table, row, [path for _, path in steps], was_known)
+            writes.append(_LateWrite(row, target, must_yield))
         elif row.content.kind is not Kind.FOLDER and not has_returned:
             staying.append(row.path)
     if staying:
@@ -103,6 +102,17 @@ def _plan(batch: WriteBatch, heard: Sequence[Move], was_known: Callable[[Dot], b
         )
     needed = {folder for path in staying for folder in folders_above(path)}
     return [write for write in writes if write.row.path not in needed]
+
+
+def _has_rival(table: Table, row: Row, paths: Sequence[str], was_known: Callable[[Dot], bool]) -> bool:
+    """Tell whether the other side has done more to a row's file than to move it through these paths."""
+    there = table.shown_at(paths[-1])
+    if there is None:
+        return row.is_conflict_copy or any(map(table.has_rows_at, paths))
+    # A move keeps a file's facts, while a mount gives new ones even to equal content.
+    known = (each for each in table.ever_at(row.path) if was_known(each.id))
+    is_only_moved = any(each.facts == there.facts and each.content.root in (b"", there.content.root) for each in known)
+    return not is_only_moved and there.content != row.content
 
 
 def _can_take_file(batch: WriteBatch, path: str) -> bool:
@@ -133,12 +143,11 @@ def _write_again(batch: WriteBatch, write: _LateWrite, replaced: Replaced) -> st
         if row.content.kind is Kind.FOLDER:
             batch.put_if_unused(target, row.content, row.facts)
             return ""
+        if write.must_yield:
+            return batch.put_aside(target, row.content, row.facts).path
         there = table.shown_at(target)
         link_facts = there.facts if there and there.content.kind is Kind.LINK else b""
         if there is None or (*split(row.path), there.content.root, link_facts) not in replaced:
-            if write.has_rival and is_unfinished(row):
-                batch.put_aside(target, row.content, row.facts)
-                return target
             target = free_path(table, target, row.content, row.facts)
         batch.put(target, row.content, row.facts, keeps=True)
     except RalnodeError:  # A merge must not fail, so the row returns to its old path, if need be as a conflict copy.

@@ -84,6 +84,16 @@ def test_a_killed_session_revives_no_deleted_file(home, share, name, is_new, is_
     wait_for_files(home, name, ("film*", b"fragment"))
 
 
+def test_a_killed_session_yields_to_a_repetition_that_has_the_old_content(home, share, name):
+    home.here.node.add(name, {"film": b"whole"})
+    wait_for_files(home, name, ("film", b"whole"))
+    with session(share / name / "film", b"frag"):
+        (home.there / name / "film").write_bytes(b"whole")
+        written_ns = (home.there / name / "film").stat().st_mtime_ns
+        wait_for(lambda: (home.here / name / "film").stat().st_mtime_ns == written_ns)
+    wait_for_files(home, name, ("film", b"whole"), ("film*", b"frage"))
+
+
 def test_a_killed_session_leaves_its_bytes_under_a_name_that_nobody_has_changed(home, share, name):
     home.here.node.add(name, {"film": b"deleted before"})
     delete(home, name)

@@ -72,8 +72,6 @@ class FileHandlers:
         inode = self._names.add_new(parent, entry)
         self._editor.attach(inode, content)
         await self._editor.anchors.add(inode)
-        if anchor := self._editor.anchors.of(inode):
-            inode.editable().created_mark = anchor.mark
         return self._presentation.entry_out(inode) + self._opened(inode, _WRITING)
 
     async def open(self, request: Request, flags: int) -> bytes:
@@ -124,6 +122,8 @@ class FileHandlers:
     def _opened(self, inode: Inode, handle: int) -> bytes:
         (edits := inode.editable()).open_count += 1
         if handle == _WRITING:
+            if not edits.writer_count and (anchor := self._editor.anchors.of(inode)):
+                edits.opened_mark = anchor.mark
             edits.writer_count += 1
             edits.save = Save.OPEN
         self.open_inodes.add(inode)

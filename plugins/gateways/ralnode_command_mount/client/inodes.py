@@ -60,7 +60,6 @@ class Edits:
         "conflict_at",
         "content",
         "created_at",
-        "created_mark",
         "has_unfinished_version",
         "has_unstored_time",
         "is_interrupted",
@@ -69,6 +68,7 @@ class Edits:
         "lock",
         "lost_errno",
         "open_count",
+        "opened_mark",
         "save",
         "transient",
         "transient_since",
@@ -84,8 +84,8 @@ class Edits:
         self.save = Save.CLOSED
         self.has_unfinished_version = False
         """Whether the last commit was unfinished, so that the node must be told when the file is closed."""
-        self.created_mark = 0
-        """The pool's moment at which this mount created the file, or 0 if that is unknown."""
+        self.opened_mark = 0
+        """The pool's moment at which the file was opened for writing, or 0 if that is unknown."""
         self.has_unstored_time = False
         """Whether a folder's modification time is newer here than in the pool; see folder_times.py."""
         self.is_interrupted = False

@@ -12,7 +12,7 @@ from ralnode.api import Root
 from ralnode.namespace.model.conflicts import resolve_one
 from ralnode.namespace.model.encodings import until_offset_ms
 from ralnode.namespace.model.mount_marks import is_unfinished
-from ralnode.namespace.model.rows import Row
+from ralnode.namespace.model.rows import Row, node_of
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount.messages import Commit
 
@@ -39,10 +39,15 @@ def free_name(batch: WriteBatch, path: str, own_roots: tuple[Root, ...]) -> None
         batch.set_aside(row)
 
 
-def would_revive(batch: WriteBatch, request: Commit) -> bool:
-    """Tell whether a commit is unfinished, and its file was deleted or moved away while it was open."""
-    if request.unfinished is None or batch.table.exists(request.path):
+def must_yield(batch: WriteBatch, request: Commit) -> bool:
+    """Tell whether an unfinished commit would undo a change that the content at its path does not reveal."""
+    if request.unfinished is None:
         return False
-    if request.base:
-        return True
-    return any(row.ended > request.unfinished.created_mark for row in batch.table.ever_at(request.path))
+    opened_mark = request.unfinished.opened_mark
+    if not batch.table.exists(request.path):  # it may have been deleted or moved away while it was open
+        return bool(request.base) or any(row.ended > opened_mark for row in batch.table.ever_at(request.path))
+    row = batch.table.shown_at(request.path)
+    if row is None or not (request.unfinished.is_abandoned and request.base and row.content.root == request.base):
+        return False
+    # The repeated copy at another machine may have had the same content as the base.
+    return row.born > opened_mark and node_of(row.id.writer) != node_of(batch.rows.next_dot.writer)

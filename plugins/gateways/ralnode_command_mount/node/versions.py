@@ -75,11 +75,11 @@ class VersionWriter:
     def _write(self, etag: str, assembly: Assembly | None, content: Content, batch: WriteBatch) -> Written:
         request = self.request
         marks = self._patch_mark(assembly, content, batch)
-        is_set_aside = unfinished_versions.would_revive(batch, request)
+        is_set_aside = unfinished_versions.must_yield(batch, request)
         continued = unfinished_versions.find_set_aside(batch, request.path, self._is_own)
         self._free_name(content, batch)
-        path = self._free_path(content, batch)
-        replaced = batch.table.shown_at(path)
+        path = request.path if is_set_aside else self._free_path(content, batch)
+        replaced = None if is_set_aside else batch.table.shown_at(path)
         continues_save = is_transient(replaced, request.transient)
 
         # An edit applies only the attributes that it has changed, since another writer may have changed the others.
