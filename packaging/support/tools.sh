@@ -30,6 +30,7 @@ install_basic_tools() { # before the build and the tests begin; .venv must not c
 install_ci_tools() { # what `check --all` needs beside the basic tools
     install_packages "$CI_PACKAGES"
     has nginx || attempt nginx micromamba install_nginx
+    has restic-0.18 || attempt "restic 0.18" micromamba install_new_restic
     has promtool || attempt promtool "root and apt-get" install_promtool
     curl --version 2>/dev/null | grep -q ipfs || attempt "a curl that knows ipfs://" micromamba from_conda curl 'curl>=8.4'
     ipfs version 2>/dev/null | grep -qF "$KUBO" || attempt "Kubo $KUBO" "micromamba or Go" install_kubo
@@ -48,8 +49,8 @@ install_release_tools() { # what any test needs beside the basic tools
     done
 }
 
-install_qemu() { # the virtual machines for Linux's own SMB client and for the LUKS recipe
-    install_packages 'busybox-static cpio qemu-system-x86'
+install_qemu() { # the virtual machines for Linux's own SMB client and for the LUKS recipe, and the emulator of kvm64
+    install_packages 'busybox-static cpio qemu-system-x86 qemu-user'
     [ -d "$tools/linux" ] || attempt "Debian's kernel" "apt-get and its package lists" unpack_kernel
 }
 
@@ -116,6 +117,8 @@ install_kubo() { from_conda ipfs "kubo=$KUBO" || from_go ipfs "github.com/ipfs/k
 
 # Debian's package would start a server; conda-forge's bin/nginx is a script that does not work through a link.
 install_nginx() { conda_environment nginx nginx && ln -sf "$tools/conda/nginx/sbin/nginx" "$tools/bin/nginx"; }
+
+install_new_restic() { conda_environment restic restic=0.18 && ln -sf "$tools/conda/restic/bin/restic" "$tools/bin/restic-0.18"; }
 
 install_promtool() (
     # Debian 12 has it only in the server's package, whose installation would start a server.

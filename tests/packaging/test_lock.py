@@ -68,6 +68,12 @@ def test_the_lock_keeps_a_typer_that_starts_without_pydantic():
     assert "pydantic" not in locked_versions("base", {})
 
 
+def test_the_executable_gets_a_numpy_that_runs_on_every_x86_64():
+    python = (ROOT / ".python-version").read_text().strip()
+    environment = {"python_version": python, "python_full_version": f"{python}.0", "platform_machine": "x86_64"}
+    assert unsatisfied([Requirement("numpy<2.4")], locked_versions("build", environment)) == []
+
+
 def test_the_lock_holds_only_pins_with_hashes_and_names_no_address():
     pin = r"[a-z0-9-]+==[\w.]+( ; [\w .'<>=!()]+)?( \\\n    --hash=sha256:[0-9a-f]{64})+\n"
     assert re.sub(rf"(?m)^({pin}|# .*\n|\n)", "", LOCK) == ""

@@ -413,7 +413,8 @@ class FetchScheduler:
         for peer in live:
             if peer.id in window.there and not self.is_backed_off(peer.id, now_seconds):
                 claimed |= window.there[peer.id]
-        return claimed & window.open
+        claimed &= window.open
+        return claimed
 
     def _give_up_for_now(self, window: _Window, claimed: Flags, now_seconds: float) -> None:
         """Postpone the open blocks of this window, so that other blocks do not wait for them."""

@@ -152,7 +152,6 @@ def make_disks(folder):
 
 @contextmanager
 def boot_machine(folder):
-    # The bundled NumPy needs x86-64-v2, which QEMU's default processor lacks.
     qemu = ["qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere", "-smp", "1", "-m", "2048"]
     qemu += ["-nodefaults", "-display", "none", "-serial", "stdio"]
     qemu += ["-kernel", folder / "root/vmlinuz", "-initrd", folder / "root/initrd.img"]
