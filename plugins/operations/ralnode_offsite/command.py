@@ -24,7 +24,7 @@ from ralnode.cli.system import program
 from ralnode.cli.text import clean, count
 from ralnode.util.quantities import format_duration, format_size, parse_duration
 from ralnode.util.wall_clock import wall_ms
-from ralnode_offsite.restic import Snapshot, check_installed, environment
+from ralnode_offsite.restic import Snapshot, check_installed, environment, run_trial
 from ralnode_offsite.restore.command import restore
 from ralnode_offsite.run import copy_pool
 from ralnode_offsite.setup.command import setup
@@ -103,6 +103,14 @@ def run_restic(
     flags = ["--json"] if options.json else []
     command = ["restic", *flags, *arguments]
     os.execvpe("restic", command, environment())  # noqa: S606 - the owner has typed these arguments
+
+
+@app.command("trial", hidden=True)
+def trial(ctx: typer.Context, arguments: Annotated[list[str], typer.Argument(metavar="ARGUMENT...")]) -> None:
+    """Run restic without its long retries. `setup` runs this in the sandbox of the nightly unit."""
+    load_variables(SetupFiles.beside(global_options(ctx).config))
+    if not run_trial(arguments):
+        raise typer.Exit(1)
 
 
 @app.command("export-env", hidden=True)

@@ -13,7 +13,7 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -56,6 +56,10 @@ class _LockedError(LocalError):
 
 
 _LOCK_PAUSE_SECONDS_MAX: Final = 300.0
+RETRYING: Final = "returned error, retrying after"
+"""The words with which restic reports a failed request. Since 0.17, it retries even a wrong key for 15 minutes."""
+_FAILED_REQUESTS_MAX: Final = 3
+"""The number of failed requests that end a trial. They take about four seconds."""
 _STDERR_DRAIN_SECONDS: Final = 5.0
 """The longest wait for the end of restic's stderr. A program that restic started, such as ssh, may keep it open for
 ever.
@@ -95,6 +99,22 @@ def environment() -> dict[str, str]:
 def check_reachable() -> None:
     """Raise LocalError if the repository cannot be opened now."""
     _run("cat", "config", "--no-lock")
+
+
+def run_trial(arguments: Sequence[str]) -> bool:
+    """Run restic, end it at its first few retries, and tell whether it has succeeded."""
+    failed_count = 0
+
+    def count_failure(line: bytes) -> None:
+        nonlocal failed_count
+        failed_count += RETRYING.encode() in line
+        if failed_count == _FAILED_REQUESTS_MAX:
+            process.kill()  # after a gentler signal, its last words would hide the cause
+
+    command = ["restic", *arguments]
+    with relay_stderr([], count_failure) as stderr:
+        process = subprocess.Popen(command, env=environment(), stdin=subprocess.DEVNULL, stderr=stderr)
+        return process.wait() == 0
 
 
 def query(*arguments: str) -> Iterator[dict[str, Any]]:
@@ -206,7 +226,7 @@ def _stream(*arguments: str, cwd: Path | None = None) -> Iterator[dict[str, Any]
 
 
 @contextmanager
-def relay_stderr(reasons: list[str]) -> Iterator[int]:
+def relay_stderr(reasons: list[str], on_line: Callable[[bytes], None] = lambda _: None) -> Iterator[int]:
     """Yield a descriptor that leads to our stderr, and keep the last known reason that passes through it."""
     source, sink = os.pipe()
 
@@ -216,6 +236,7 @@ def relay_stderr(reasons: list[str]) -> Iterator[int]:
                 reasons[:] = [reason for phrase, reason in _REASONS.items() if phrase in line.lower()][:1] or reasons
                 with suppress(OSError):
                     os.write(sys.stderr.fileno(), _without_secrets(_as_text(line)))
+                on_line(line)
 
     thread = threading.Thread(target=pass_on, name="restic's errors", daemon=True)
     thread.start()

@@ -16,6 +16,7 @@ from ralnode.internal.system.devices import is_in_fstab, mount_of
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.unit_copy import TIMEOUT_SECONDS, Output, run_in_copy, service_settings
 from ralnode.util.filesystem import file_system_type
+from ralnode_offsite.restic import RETRYING
 from ralnode_offsite.setup.credentials import Credentials, save
 from ralnode_offsite.variables import SetupFiles, hide_secrets, is_local_path
 
@@ -29,6 +30,14 @@ _EXPORTED_VARIABLES: Final = "EnvironmentFile=-/run/ralnode.offsite/environment"
 _STAGING_FOLDER: Final = "/run"
 """The place for the secrets during the trial. It is in memory, and unlike /tmp, the sandbox sees it."""
 _ERROR_LINES_MAX: Final = 4
+_NO_REPOSITORY: Final = re.compile(
+    rf"(unable to open config file|<config/.*{RETRYING}).*"
+    r"((not|n't) exist(?! in our records)|no such file|not found|is no folder| 404\b)",
+    re.IGNORECASE,
+)
+"""The answers of disks and providers which say that the repository or its bucket is missing. restic's exit code cannot
+tell: 0.14 has none for this, and 0.18 retries a missing bucket. "In our records" is S3's answer to an unknown key.
+"""
 
 
 def local_folder(repository: str, layout: Layout) -> Path | None:
@@ -95,7 +104,7 @@ def open_or_create(layout: Layout, settings: str, credentials: Credentials, fold
                 "the repository exists, and this password does not open it. Nothing was changed. If an interrupted attempt "
                 "has created it, type the password of that attempt, or choose another place"
             )
-        if "unable to open config file" not in opened.errors:
+        if not _NO_REPOSITORY.search(opened.errors):
             raise _failure("open", opened, credentials)
         created = _run_restic(layout, settings, credentials, "init")  # restic refuses to overwrite a repository
         if created.has_failed:
@@ -128,7 +137,7 @@ def _run_restic(layout: Layout, settings: str, credentials: Credentials, *argume
         files = SetupFiles.beside(config)
         save(credentials, files)
         settings += f"\nEnvironment=RESTIC_PASSWORD_FILE={files.password}"
-        command = [str(program), "--config", str(config), "offsite", "restic", "--", *arguments]
+        command = [str(program), "--config", str(config), "offsite", "trial", "--", *arguments]
         return run_in_copy(UNIT, settings, command, Path(name))
 
 
