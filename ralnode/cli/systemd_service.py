@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -126,16 +125,3 @@ def _last_log_line(run_id: str) -> str:
 
 def _show(name: str, unit: str = UNIT) -> str:
     return system.systemctl("show", "--value", f"--property={name}", "--", unit).stdout.strip()
-
-
-def chown_to_folder_owner(folder: Path) -> None:
-    """Give the files that root has written in `folder` to the folder's owner, since the service does not run as
-    root.
-    """
-    if os.geteuid() != 0:
-        return
-    owner = folder.stat()
-    for path in folder.iterdir():
-        with suppress(OSError):
-            if path.is_file() and not path.is_symlink() and path.stat().st_uid == 0:
-                os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)

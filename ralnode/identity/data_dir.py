@@ -35,6 +35,7 @@ from ralnode.identity.disk.open_folder import DiskGoneError, OpenFolder
 from ralnode.identity.fscrypt import is_encrypted, refuse_if_locked
 from ralnode.identity.identity import KEY_FILE
 from ralnode.identity.move_marker import refuse_if_moved
+from ralnode.identity.ownership import keeping_owner
 from ralnode.identity.suitability import find_flaw
 from ralnode.namespace.model import table
 from ralnode.util.wall_clock import wall_ms
@@ -97,7 +98,10 @@ starting.
 
 
 class DataDir:
-    """A node's data folder, which one process at a time opens as a context manager."""
+    """A node's data folder, which one process at a time opens as a context manager.
+
+    Write into the folder only while it is open, because closing it gives root's files to the folder's owner.
+    """
 
     monitor: FolderMonitor
     """The monitor of the folder's files. It exists once the folder is open."""
@@ -122,6 +126,7 @@ class DataDir:
         check_sqlite_version()
         refuse_if_locked(self.path)
         try:
+            self._held.enter_context(keeping_owner(self.path))
             self._check_format()
             self._acquire()
             refuse_if_moved(self.path)

@@ -233,7 +233,6 @@ def _store_capacity(folder: Path, capacity_bytes: int, configured_bytes: int | N
         # This records the configured value as seen. Otherwise the next start would take it for the newer choice.
         opened.wanted_capacity(configured_bytes)
         opened.declare_capacity(capacity_bytes)
-    systemd_service.chown_to_folder_owner(folder)
 
 
 def _describe_invocation(ctx: typer.Context, capacity: str, *, as_laptop: bool, no_encrypt: bool) -> Invocation:

@@ -6,11 +6,10 @@ Nothing is deleted. Existing contents of the data folder are moved aside, and an
 
 from __future__ import annotations
 
-import os
 import secrets
 import time
 from collections.abc import Mapping
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -92,9 +91,8 @@ async def restore(
             data.declare_standing(Standing.MEMBER)  # it may have met other machines since the backup was made
     async with open_offline_store(config, plugins, environ) as (_identity, storage):
         await storage.save_state(contents.state)
-    if contents.names:  # else the first start upgrades a catalogue of format 1
-        _restore_names(folder, me, config.node.name, contents)
-    _give_to_owner(folder)
+        if contents.names:  # else the first start upgrades a catalogue of format 1
+            _restore_names(folder, me, config.node.name, contents)
     forget_replaced_node(folder, contents.about.node, environ)
     copy = str(folder / CONFIG_COPY) if contents.config else ""
     return Restored(str(folder), moved_to, copy, tuple(_changed_setting_warnings(contents, config)))
@@ -177,16 +175,6 @@ def _restore_names(folder: Path, me: NodeId, machine: str, contents: Contents) -
         # These may have ended since the backup was made. Its date is used because this machine's may be far ahead.
         names.change(end_sign_ins, contents.about.made_unix_ms)
         names.change(end_reset_links, contents.about.made_unix_ms)
-
-
-def _give_to_owner(folder: Path) -> None:
-    """Give all files to the folder's owner if root restores them. Otherwise the service could not read its key."""
-    if os.geteuid() != 0:
-        return
-    owner = folder.stat()
-    for path in folder.rglob("*"):
-        with suppress(FileNotFoundError):
-            os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
 def _changed_setting_warnings(contents: Contents, config: Config) -> list[str]:

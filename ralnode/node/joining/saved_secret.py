@@ -8,7 +8,6 @@ from typing import Final
 
 from ralnode.api import RefusedError
 from ralnode.blocks.capacity import LAPTOP_CAPACITY_BYTES
-from ralnode.cli import systemd_service
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode.identity.identity import (
@@ -35,25 +34,21 @@ def save_code(
     has another secret that it must keep. The folder's lock keeps the node from starting meanwhile.
     """
     DataDirRecord.of(folder, os.environ).check()
-    try:
-        with DataDir(folder) as data:
-            former_fingerprints = find_former_fingerprints(data, code.secret)
-            if former_fingerprints:
-                is_leaving = is_leaving or is_lone_and_empty(data)
-            may_have_missed_rotation = again and not (former_fingerprints and is_lone(data))
-            if stored_secret(folder) is not None and not (is_leaving or may_have_missed_rotation):
-                store_secret(folder, code.secret)  # raises unless this is the stored secret
-            if as_laptop and not data.is_laptop():
-                _make_laptop(data, is_leaving=is_leaving)
-            if former_fingerprints:
-                data.declare_pool(former_fingerprints)
-            if is_leaving:
-                data.forget_hints()
-            replace_secret(folder, code.secret)
-            data.remember_hints(code.addresses)
-    finally:
-        if folder.is_dir():
-            systemd_service.chown_to_folder_owner(folder)
+    with DataDir(folder) as data:
+        former_fingerprints = find_former_fingerprints(data, code.secret)
+        if former_fingerprints:
+            is_leaving = is_leaving or is_lone_and_empty(data)
+        may_have_missed_rotation = again and not (former_fingerprints and is_lone(data))
+        if stored_secret(folder) is not None and not (is_leaving or may_have_missed_rotation):
+            store_secret(folder, code.secret)  # raises unless this is the stored secret
+        if as_laptop and not data.is_laptop():
+            _make_laptop(data, is_leaving=is_leaving)
+        if former_fingerprints:
+            data.declare_pool(former_fingerprints)
+        if is_leaving:
+            data.forget_hints()
+        replace_secret(folder, code.secret)
+        data.remember_hints(code.addresses)
     return is_leaving
 
 
