@@ -25,6 +25,8 @@ FILE_FAILING: Final = "data file failing"
 DISK_KINDS: Final = (READ_ONLY, UNREADABLE, DISK_FILLED, DISK_GONE, FILE_FAILING)
 DISK_PREDICTS_FAILURE: Final = "disk predicts failure"
 """A warning from SMART. It is not among `DISK_KINDS`, because the disk still works and its replicas count."""
+DISK_LOCKED: Final = "disk locked"
+"""Other encrypted disks of the reporting node's machine lack their key. `Problem.machines` names their nodes."""
 UNREACHABLE: Final = "peer unreachable"
 PUSHES_FAILING: Final = "peer takes no writes"
 NAMES_STUCK: Final = "names not merging"
@@ -56,6 +58,7 @@ RESTORE_UNFINISHED: Final = "restore unfinished"
 RUNNING_KINDS: Final = (
     *DISK_KINDS,
     DISK_PREDICTS_FAILURE,
+    DISK_LOCKED,
     UNREACHABLE,
     PUSHES_FAILING,
     NAMES_STUCK,
@@ -84,7 +87,8 @@ _TEXTS: Final = {
     READ_ONLY: ("disk refuses writes", "disks refuse writes", "check that disk (dmesg), and restart its node if this does not end"),
     UNREADABLE: ("disk cannot be read", "disks cannot be read", "check that disk (dmesg) and its cable"),
     DISK_FILLED: ("disk is full", "disks are full", "make room on it"),
-    DISK_GONE: ("disk has gone", "disks have gone", "connect and mount it again, then restart its node"),
+    DISK_GONE: ("disk has gone", "disks have gone", "connect and mount it again; a service then restarts by itself, and any other node needs a restart"),
+    DISK_LOCKED: ("disk is locked", "disks are locked", "mount the stick with the key, or run `sudo ralnode disk unlock` on that machine"),
     FILE_FAILING: ("file in the data folder cannot be used", "files in the data folder cannot be used", "check that disk (dmesg), the file's permissions, and the node's limits on memory and open files; the node keeps trying"),
     DISK_PREDICTS_FAILURE: ("disk may fail soon", "disks may fail soon", "replace it on that machine, or in its RAID; `ralnode smart --node NAME` shows more, and with `--dismiss` ends this warning until the disk gets worse"),
     COPIES_LOST: ("damaged block is being fetched again", "damaged blocks are being fetched again", "if this recurs, check that machine's disk"),
@@ -157,7 +161,9 @@ class Problem:
     is_consequence: bool = False
     """Whether it only follows from a wrong clock that the status names, and so is not shown. Only the node sets this."""
     machines: tuple[str, ...] = ()
-    """For `changes may be missing`, the names of the absent machines. Empty if they are online, or are not reported."""
+    """For `changes may be missing`, the names of the absent machines. Empty if they are online, or are not reported.
+    For `disk locked`, the names of the locked nodes.
+    """
     since: str = ""
     """For `changes may be missing`, the time of the last contact in that machine's time zone, if it is reported."""
 

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api.model import Liveness
-from ralnode.api.problems import Problem
+from ralnode.api.problems import DISK_LOCKED, Problem
 from ralnode.api.status import ClusterStatus, Health, NodeStatus
 from ralnode.util.phrases import join_words
 
@@ -94,13 +94,33 @@ def problem_statement(node: NodeStatus, problem: Problem) -> str:
     return whole if is_short else node.headline(replace(problem, text=""))
 
 
-def problem_remedy(node: NodeStatus, problem: Problem) -> str:
+def problem_remedy(status: ClusterStatus, node: NodeStatus, problem: Problem) -> str:
     """Return what the owner should do about a problem, as a clause."""
+    if node.is_locked:
+        return f"{_describe_unlocking([node.name])}; then: {problem.advice}"
     if node.liveness is Liveness.DEAD and not node.laptop:
         return f"{describe_absence_remedy([node.name])}; once it is on: {problem.advice}"
-    if problem.machines:
-        return f"{describe_absence_remedy(problem.machines)}; until then, pause any two-way sync program"
-    return problem.advice
+    if not problem.machines or problem.kind == DISK_LOCKED:
+        return problem.advice
+    locked, off = split_locked(status, problem.machines)
+    remedy = describe_absence_remedy(off) if off else _describe_unlocking(locked)
+    return f"{remedy}; until then, pause any two-way sync program"
+
+
+def split_locked(status: ClusterStatus, names: Iterable[str]) -> tuple[list[str], list[str]]:
+    """Divide the names of absent nodes into the locked ones and the others."""
+    absent = set(names)
+    locked = absent.intersection(node.name for node in status.nodes if node.is_locked)
+    return sorted(locked), sorted(absent - locked)
+
+
+def _describe_unlocking(names: Sequence[str]) -> str:
+    return f"unlock {join_words(names)} with `sudo ralnode disk unlock`"
+
+
+def advise_unlocking(names: Sequence[str]) -> str:
+    """Return the statement that tells the owner what to do about these locked nodes, or "" if there are none."""
+    return f"To unlock {join_words(names)}, run `sudo ralnode disk unlock` on that machine." if names else ""
 
 
 def describe_absence_remedy(names: Sequence[str]) -> str:

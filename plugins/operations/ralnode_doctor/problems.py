@@ -28,7 +28,10 @@ def check(target: Target) -> Iterator[Finding]:
     """Yield a finding for each problem of each node, and one for poor health of the pool. Only a failing disk of this
     node is an error.
     """
-    for node in target.status.nodes if target.status else ():
+    status = target.status
+    if status is None:
+        return
+    for node in status.nodes:
         for problem in node.primary_problems:
             if problem.kind == CLOCK_WRONG:  # clock.py reports it
                 continue
@@ -36,15 +39,14 @@ def check(target: Target) -> Iterator[Finding]:
             if missed := problem.missed_changes:
                 found = f"{node.name} {missed}"
             if node.liveness is Liveness.DEAD and not node.laptop:
-                yield warning(problem.kind, found, problem_remedy(node, problem))
+                yield warning(problem.kind, found, problem_remedy(status, node, problem))
             elif problem.is_transient and problem.kind != NAMES_BEHIND:
                 yield ok(problem.kind, found)
             elif node.is_me and problem.kind in DISK_KINDS:
                 yield bad(problem.kind, found, problem.advice)
             else:
-                yield warning(problem.kind, found, problem_remedy(node, problem))
-    if target.status:
-        yield from _check_pool(target.status)
+                yield warning(problem.kind, found, problem_remedy(status, node, problem))
+    yield from _check_pool(status)
 
 
 def _check_pool(status: ClusterStatus) -> Iterator[Finding]:

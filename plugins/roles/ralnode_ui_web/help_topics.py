@@ -17,6 +17,7 @@ _SUBJECTS: Final[Mapping[str, tuple[str, ...]]] = {
     "address#the-name": (problems.ADDRESS_FAILING,),
     "clocks#a-wrong-clock": (problems.CLOCK_WRONG,),
     "disk-health#warnings": (problems.DISK_PREDICTS_FAILURE,),
+    "encryption#if-the-key-file-is-lost": (problems.DISK_LOCKED,),
     "folders#settings": ("folder settings",),
     "guide/machines#add-a-machine": (Health.TOO_FEW_MACHINES,),
     "guide/machines#retire-a-machine-that-still-works": ("drained",),

@@ -94,6 +94,8 @@ def missing(node: NodeStatus) -> str:
 def _state(node: NodeStatus) -> str:
     if node.is_away:
         return "away"
+    if node.is_locked:
+        return "locked"
     if node.liveness is Liveness.ALIVE:
         return node.activity or "online"
     return {Liveness.SUSPECT: "not answering", Liveness.DEAD: "offline", Liveness.LEFT: "left"}[node.liveness]

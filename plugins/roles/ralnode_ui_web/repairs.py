@@ -80,8 +80,10 @@ def _pool_findings(status: ClusterStatus) -> Iterator[Repair]:
         elif each.kind == Health.TOO_FEW_MACHINES:
             yield Repair(subject, "warning", title, text, "/machines/add", "Add a machine", needs_admin=True)
         elif each.kind == OFFLINE:
-            names = [node.name for node in status.storing_nodes if node.liveness is Liveness.DEAD]
-            yield Repair("offline", "warning", f"{listed(names)} {'is' if len(names) == 1 else 'are'} offline", text)
+            dead = [node for node in status.storing_nodes if node.liveness is Liveness.DEAD]
+            state = "locked" if all(node.is_locked for node in dead) else "offline"
+            title = f"{listed([node.name for node in dead])} {'is' if len(dead) == 1 else 'are'} {state}"
+            yield Repair("offline", "warning", title, text)
         elif each.kind == DRAINED:
             for node in _up(status):
                 if node.activity == DRAINED:
@@ -96,7 +98,7 @@ def _pool_findings(status: ClusterStatus) -> Iterator[Repair]:
 def _stopped_disks(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.storing_nodes:
         is_machine_on = any(up.host == node.host and node.name.startswith(f"{up.name}-") for up in _up(status))
-        if node.liveness is Liveness.DEAD and node.host and is_machine_on and not node.draining:
+        if node.liveness is Liveness.DEAD and node.host and is_machine_on and not (node.draining or node.is_locked):
             text = "Its machine is on; `sudo ralnode disk list` there says what is wrong."
             yield Repair("offline", "warning", f"{node.name} does not run", text)
 
@@ -129,11 +131,13 @@ def _reported(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
         for problem in node.primary_problems:
             if missed := problem.missed_changes:
-                yield Repair(problem.kind, "error", f"{node.name} {missed}", sentence(problem_remedy(node, problem)))
+                yield Repair(
+                    problem.kind, "error", f"{node.name} {missed}", sentence(problem_remedy(status, node, problem))
+                )
             elif problem.kind == LIST_WITHHELD:
                 yield _withheld_list(node)
             elif not problem.is_transient:
-                text = ". ".join(filter(None, (problem.text, sentence(problem_remedy(node, problem)))))
+                text = ". ".join(filter(None, (problem.text, sentence(problem_remedy(status, node, problem)))))
                 link = "/watched" if problem.kind in WATCH_KINDS else ""
                 yield Repair(
                     problem.kind, "error", f"On {node.name}, {problem.summary}", text, link, "Show watched folders"

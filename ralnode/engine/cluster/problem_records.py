@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
-from ralnode.api.problems import NAMES_BEHIND, SCANNING, WAITING, Problem
+from ralnode.api import NodeInfo
+from ralnode.api.problems import DISK_LOCKED, NAMES_BEHIND, SCANNING, WAITING, Problem
 from ralnode.encoding import fields
 from ralnode.util.filenames import FORBIDDEN_IN_NAMES
 
@@ -41,6 +42,12 @@ def merge(found: Iterable[Problem]) -> Problems:
             first, count=first.count + each.count, is_lower_bound=first.is_lower_bound or each.is_lower_bound
         )
     return tuple(by_kind.values())
+
+
+def locked_names(reporters: Iterable[NodeInfo]) -> set[str]:
+    """Name the nodes that these live nodes report as locked."""
+    problems = [each for info in reporters for each in info.problems if each.kind == DISK_LOCKED]
+    return {name for each in problems for name in each.machines}
 
 
 def bounded(problems: Problems) -> Problems:

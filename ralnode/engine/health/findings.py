@@ -48,7 +48,7 @@ def _unreadable(inputs: HeadlineInputs) -> PoolFinding:
         are = "are" if damage.needs_all and len(damage.machines) > 1 else "is"
         found += f" until {listed(damage.machines, 'and' if damage.needs_all else 'or')} {are} back online"
     else:
-        if offline := [name for name in damage.machines if name not in damage.silent]:
+        if offline := [name for name in damage.machines if name not in (*damage.silent, *inputs.locked)]:
             they = "it" if len(offline) == 1 else "they"
             remedy = f"Switch on {listed(offline)}: {they} may have the missing parts. {remedy}"
         if damage.silent:

@@ -13,7 +13,7 @@ from ralnode.api import Activity, EntryStatus, Health
 from ralnode.api.status import PoolFinding
 from ralnode.engine.health.unreadable_contents import Damage
 from ralnode.status.repair_outlook import RepairOutlook
-from ralnode.status.text import fits, shorten, statements_in
+from ralnode.status.text import advise_unlocking, fits, shorten, statements_in
 from ralnode.util.phrases import listed
 from ralnode.util.quantities import format_duration, format_size
 
@@ -51,6 +51,8 @@ class HeadlineInputs:
     """The nodes that are still in use on the host of a drained node, which must therefore stay on."""
     offline: Sequence[str] = ()
     """All machines that are offline and may come back."""
+    locked: Sequence[str] = ()
+    """Those of the `offline` machines that are locked disks."""
     taking: Sequence[str] = ()
     """The machines that do not have their whole share yet."""
     is_one_host: bool = False
@@ -144,7 +146,8 @@ def _without_repair(inputs: HeadlineInputs, concerned: Sequence[EntryStatus], ob
 
 
 def _switch_on(inputs: HeadlineInputs) -> str:
-    return f"Switch on {listed(inputs.offline, 'or')}, or add a machine." if inputs.offline else ""
+    off = [name for name in inputs.offline if name not in inputs.locked]
+    return f"Switch on {listed(off, 'or')}, or add a machine." if off else advise_unlocking(inputs.locked)
 
 
 def _too_few(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> list[str]:

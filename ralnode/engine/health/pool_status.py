@@ -36,6 +36,7 @@ from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_set import SNAPSHOT_ENTRY, ContentSet
 from ralnode.engine.blockmap.root_numbers import Numbers
 from ralnode.engine.cluster.hosts import Machines, disks_in_use_beside
+from ralnode.engine.cluster.problem_records import locked_names
 from ralnode.engine.health.findings import find_absences, find_planner_differences, find_shortages
 from ralnode.engine.health.headline import CHANGING_OVER, HeadlineInputs, statements
 from ralnode.engine.health.health_caveats import compared_nodes, find_caveat
@@ -212,10 +213,12 @@ class HealthAssessor:
         health = Health.CHECKING if unanswered and health in (Health.HEALTHY, Health.FULL) else health
         deficit_bytes = inputs.copies.missing_bytes + inputs.copies.unplaced_bytes
         addresses = shown_addresses([node.info for node in inputs.nodes], inputs.me)
-        nodes = tuple(self._node(inputs, node, addresses[node.info.id]) for node in inputs.nodes)
+        locked = locked_names(node.info for node in inputs.nodes if node.liveness.is_live)
+        nodes = tuple(self._node(inputs, node, addresses[node.info.id], locked) for node in inputs.nodes)
         seconds_left = _seconds_left(inputs.copies.missing_bytes, nodes, sum(inputs.rates.get(inputs.me, ())))
         outlook = self._headline_inputs(inputs, away, health, entries, seconds_left)
         outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._content_set.trash_bytes > 0)
+        outlook = replace(outlook, locked=[node.name for node in nodes if node.is_locked])
         if entries and not self._content_set.entries:
             outlook = replace(outlook, has_only_snapshots=True)
         if health in (Health.REPAIRING, Health.UNCOPIED):
@@ -411,7 +414,7 @@ class HealthAssessor:
             faulty_planner_name=me.planner.partition("/")[0] if inputs.is_planner_at_fault else "",
         )
 
-    def _node(self, inputs: HealthInputs, node: NodeInputs, address: str) -> NodeStatus:
+    def _node(self, inputs: HealthInputs, node: NodeInputs, address: str, locked: Set[str]) -> NodeStatus:
         info, is_me, report = node.info, node.info.id == inputs.me, node.info.report
         rates = inputs.rates.get(info.id, (0.0, 0.0))
         return NodeStatus(
@@ -449,6 +452,7 @@ class HealthAssessor:
             host=info.host,
             laptop=info.laptop,
             is_encrypted=info.is_encrypted,
+            is_locked=info.name in locked and not node.liveness.is_live,
         )
 
 

@@ -15,10 +15,12 @@ from ralnode.api import NodeId, NodeInfo
 from ralnode.api.limits import MIB
 from ralnode.api.problems import DISK_FILLED, DISK_KINDS
 from ralnode.engine.cluster.hosts import Machines
+from ralnode.engine.cluster.problem_records import locked_names
 from ralnode.engine.health.replica_reports import DISK_FULL, has_disk_problem
 from ralnode.engine.placement.pool_offers import Offers, balance_of
 from ralnode.engine.placement.space_offer import offer_of_capacity
 from ralnode.room_balance import BytesByCopies, RoomBalance, writable_bytes
+from ralnode.status.text import advise_unlocking
 from ralnode.util.phrases import listed
 from ralnode.util.quantities import format_size
 
@@ -118,8 +120,10 @@ class RemedyFinder:
     def _switch_on(self) -> Iterator[Remedy]:
         absent = [info for info in self.members if info.id not in self.offers and info.room_bytes]
         if absent and self._helps(self.balance({info.id: info.room_bytes for info in absent})):
-            names = listed([info.name for info in absent])
-            yield Remedy(f"Switch on {names}, which {'is' if len(absent) == 1 else 'are'} offline.")
+            locked = locked_names(self._present())
+            off = [info.name for info in absent if info.name not in locked]
+            switch_on = f"Switch on {listed(off)}, which {'is' if len(off) == 1 else 'are'} offline."
+            yield Remedy(switch_on if off else advise_unlocking([info.name for info in absent]))
 
     def _mend_disks(self) -> Iterator[Remedy]:
         highest = {}

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Instant, NodeId, NodeInfo, NodeStatus
-from ralnode.api.problems import LIST_WITHHELD, WATCH_KINDS, Problem
+from ralnode.api.problems import DISK_LOCKED, LIST_WITHHELD, WATCH_KINDS, Problem
 from ralnode.api.status import NodeWarning
 from ralnode.engine.blockmap.content_index import ContentIndex
 from ralnode.engine.cluster.cluster import CUT_OFF_WARNING, Cluster
@@ -24,7 +24,15 @@ from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, Node
 from ralnode.engine.replication.replicator import Replicator
 from ralnode.engine.state import EngineState
 from ralnode.status.room import ALMOST_FULL
-from ralnode.status.text import describe_absence_remedy, problem_statement, with_faults, with_remarks, with_text
+from ralnode.status.text import (
+    advise_unlocking,
+    describe_absence_remedy,
+    problem_statement,
+    split_locked,
+    with_faults,
+    with_remarks,
+    with_text,
+)
 from ralnode.util.phrases import listed
 
 _CLONE_WARNING_MS: Final = 86_400_000
@@ -225,9 +233,13 @@ def with_problems(status: ClusterStatus) -> ClusterStatus:
     sentences = [problem_statement(node, problem) for node, problem in found[:_HEADLINES_MAX]]
     if more := len(found[_HEADLINES_MAX:]):
         sentences.append(f"There {'is 1 more problem' if more == 1 else f'are {more:,} more problems'}.")
-    absent_names = {name for _, problem in found for name in problem.machines}
-    if absent_names:
-        remedy = describe_absence_remedy(sorted(absent_names))
+    unlocking = advise_unlocking([node.name for node in status.nodes if node.is_locked])
+    if unlocking not in f"{status.sentence} {status.details}":
+        sentences.append(unlocking)
+    missed = [name for _, problem in found if problem.kind != DISK_LOCKED for name in problem.machines]
+    _, off = split_locked(status, missed)
+    if off:
+        remedy = describe_absence_remedy(off)
         sentences.append(f"{remedy[0].upper()}{remedy[1:]}.")
     withholding = [node.name for node, problem in found if problem.kind == LIST_WITHHELD]
     if withholding:
