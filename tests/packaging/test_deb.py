@@ -108,7 +108,8 @@ def members() -> dict[str, tuple[str, str]]:
         "/lib/systemd/system/ralnode-offsite.service", "/lib/systemd/system/ralnode-offsite.timer",
         "/lib/systemd/system/ralnode-smart.service", "/lib/systemd/system/ralnode-smart.timer",
         "/lib/systemd/system/ralnode-reader.socket", "/lib/systemd/system/ralnode-reader.service",
-        "/lib/systemd/system/ralnode-watch-upgrade.service", "/usr/share/doc/ralnode/NOTICES.txt",
+        "/lib/systemd/system/ralnode-watch-upgrade.service", "/lib/systemd/system/ralnode-waker.service",
+        "/usr/share/doc/ralnode/NOTICES.txt",
     ],
 )  # fmt: skip
 def test_the_package_has(path: str, members: dict[str, tuple[str, str]]) -> None:

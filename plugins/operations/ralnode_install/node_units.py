@@ -12,6 +12,7 @@ from ralnode.internal.system.units import WATCH_UPGRADE, show, systemctl
 
 NODES: Final = ("ralnode.service", "ralnode@*.service")
 READER: Final = "ralnode-reader.service"
+WAKER: Final = "ralnode-waker.service"
 SHARES: Final = "ralnode-smb-*.service"
 
 
@@ -62,9 +63,9 @@ def stop_reader() -> None:
         systemctl("stop", unit, may_fail=True)
 
 
-def stop_smart() -> None:
-    """Stop the daily reading of the disks' health. An installation may lack its units."""
-    systemctl("stop", "ralnode-smart.timer", "ralnode-smart.service", may_fail=True)
+def stop_disk_helpers() -> None:
+    """Stop the daily reading of the disks' health, and the wait for their return. An installation may lack these units."""
+    systemctl("stop", "ralnode-smart.timer", "ralnode-smart.service", WAKER, may_fail=True)
 
 
 def enabled() -> list[str]:

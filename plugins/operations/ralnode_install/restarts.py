@@ -51,6 +51,8 @@ def restart_steps(
 
     if is_due(node_units.READER) or (has_new_reader_unit and _is_active(node_units.READER)):
         yield Step("restart the reader of watched folders", partial(_try_restart, node_units.READER))
+    if is_due(node_units.WAKER):
+        yield Step("restart the unit that waits for returning disks", partial(_try_restart, node_units.WAKER))
     for unit in filter(is_due, node_units.running()):
         yield Step(f"restart {unit} with the new program", partial(_restart_node, layout, unit))
         plan.restarted.append(unit)

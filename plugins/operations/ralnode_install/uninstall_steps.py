@@ -49,7 +49,7 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
         steps.append(Step("stop the off-site copy and its timer", node_units.stop_offsite))
         steps.append(Step("stop the nodes, now and at every boot", node_units.stop_for_good))
         steps.append(Step("stop the reader of watched folders", node_units.stop_reader))
-        steps.append(Step("stop the daily reading of the disks' health", node_units.stop_smart))
+        steps.append(Step("stop watching the disks", node_units.stop_disk_helpers))
     steps += [_file(place) for place in (*layout.texts().values(), layout.link)]
     steps += [data_folder_dropin.removal_step(place) for place in data_folder_dropin.installed(layout)]
     if layout.is_running_system:

@@ -22,7 +22,9 @@ class DiskGoneError(LocalError):
     """The disk with the data folder was unplugged or unmounted."""
 
     def __init__(self, folder: Path) -> None:
-        super().__init__(f"the disk of {folder} has gone. Connect and mount it again, then restart the node")
+        super().__init__(
+            f"the disk of {folder} has gone. Connect and mount it again. Only a service then restarts by itself"
+        )
 
 
 class OpenFolder:

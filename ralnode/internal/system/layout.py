@@ -158,6 +158,7 @@ class Layout:
         belongs to the administrator.
         """
         units = ["ralnode.service", "ralnode@.service", "ralnode-notify.socket", "ralnode-notify@.service"]
+        units += ["ralnode-waker.service"]
         units += ["ralnode-reader.socket", "ralnode-reader.service", "ralnode-watch-upgrade.service"]
         units += ["ralnode-offsite.service", "ralnode-offsite.timer", "ralnode-smart.service", "ralnode-smart.timer"]
         return {

@@ -1,7 +1,9 @@
 """An ext4 disk that tests can unmount, carry to another machine, and read byte by byte."""
 
 import errno
+import fcntl
 import os
+import struct
 import subprocess
 import tempfile
 from pathlib import Path
@@ -9,6 +11,8 @@ from pathlib import Path
 from waits import wait_for
 
 from disks.file_systems import _require, _run
+
+_EXT4_SHUTDOWN, _AFTER_FLUSHING_JOURNAL = 0x8004587D, struct.pack("I", 1)
 
 
 class LooseDisk:
@@ -25,12 +29,26 @@ class LooseDisk:
             image.truncate(self._size_bytes)
             _run("mkfs.ext4", "-q", "-m0", "-b4096", "-O", self._features, image.name)
             self.device = Path(_run("losetup", "--find", "--show", image.name))
+            self._image = os.dup(image.fileno())
         return self
 
     def __exit__(self, *_):
         if self.point:
             subprocess.run(["umount", "--lazy", self.point], check=False)
         _run("losetup", "--detach", self.device)
+        os.close(self._image)
+
+    def drop_out(self):
+        """Let the mounted disk fail every request, and give it another device, as a loose USB cable would."""
+        with tempfile.TemporaryDirectory() as point:
+            _run("mount", self.device, point)
+            descriptor = os.open(point, os.O_RDONLY)
+            fcntl.ioctl(descriptor, _EXT4_SHUTDOWN, _AFTER_FLUSHING_JOURNAL)
+            os.close(descriptor)
+            _run("umount", point)
+        former = self.device
+        self.device = Path(_run("losetup", "--find", "--show", f"/proc/{os.getpid()}/fd/{self._image}"))
+        _run("losetup", "--detach", former)  # which takes effect once nothing uses it
 
     def mount(self, point):
         point.mkdir(parents=True, exist_ok=True)

@@ -22,6 +22,10 @@ LINE = "Nobody outside the house may read this line."
 PASSWORD = "correct horse battery"
 
 
+def device_file(point):
+    return f"/{point.replace('/', '-')}.device"
+
+
 class House:
     """The machines, with shell commands that the owner types on them."""
 
@@ -49,13 +53,18 @@ class House:
         return screen
 
     def plug(self, machine, disk, point):
-        node = f"/{point.replace('/', '-')}.device"
+        node = device_file(point)
         number = disk.device.stat().st_rdev
         self.run(
             machine,
             f"sudo mknod {node} b {os.major(number)} {os.minor(number)} && sudo mkdir -p {point} && "
             f"echo '{node} {point} ext4 nofail' | sudo tee -a /etc/fstab && sudo systemctl daemon-reload && sudo mount {point}",
         )
+
+    def plug_again(self, machine, disk, point):
+        node, number = device_file(point), disk.device.stat().st_rdev
+        mknod = f"sudo mknod {node} b {os.major(number)} {os.minor(number)}"
+        self.run(machine, f"sudo rm -f {node} && {mknod} && sudo mount {point}")
 
     def power(self, action, machine):
         subprocess.run([self._lab.entrance(action), machine], check=True)
@@ -119,6 +128,53 @@ def check_reboot_and_lost_key_file(house, key):
     passed("doctor reports a lost key file, the locked disks say so, and `disk unlock` brings them back")
 
 
+def wait_until_healthy(house):
+    house.wait_until(NAS, """sudo ralnode --json status | grep '"health": "healthy"'""")
+
+
+def check_repair_by_root(house):
+    house.run(NAS, "sudo systemctl stop ralnode")
+    house.run(NAS, "sudo sh -c 'cd /mnt/one/ralnode && rm index.db segments/NODE segments/GENERATION'")
+    for command in ("rebuild-index", "backup -o stopped.tar"):
+        house.run(NAS, f"sudo ralnode {command}")
+        assert house.run(NAS, "sudo find /mnt/one/ralnode ! -user ralnode") == "", command
+    house.run(NAS, "sudo systemctl start ralnode")
+    house.wait_for_file(NAS)
+    passed("the service starts after root has rebuilt its index and made a backup")
+
+
+def check_locked_further_disk(house):
+    house.run(NAS, f"sudo mv {KEY_FILE} /root/key && sudo systemctl stop mnt-two.mount && sudo mount /mnt/two")
+    house.wait_until(NAS, "sudo ralnode nodes | grep 'nas-two.*locked'")
+    for command in ("status", "doctor"):
+        words = " ".join(house.attempt(NAS, f"sudo ralnode {command}")[1].split())
+        assert "1 disk is locked" in words and "sudo ralnode disk unlock" in words, words
+        assert "switch on" not in words.lower(), words
+    house.run(NAS, f"sudo mv /root/key {KEY_FILE} && sudo ralnode disk unlock")
+    wait_until_healthy(house)
+    passed("the status calls a locked disk locked, and its remedy works")
+
+
+def check_returning_disk(house, disk):
+    run_id = "systemctl show --value --property=InvocationID ralnode@two"
+    former_run = house.run(NAS, run_id).strip()
+    disk.drop_out()
+    house.run(NAS, "sudo umount --lazy /mnt/two")
+    house.plug_again(NAS, disk, "/mnt/two")
+    house.wait_until(NAS, f"{run_id} | grep -v {former_run} && systemctl is-active ralnode@two")
+    wait_until_healthy(house)
+    passed("a node whose disk drops out is restarted when the disk is mounted again")
+    house.run(NAS, f"sudo systemctl stop mnt-two.mount && sudo rm {device_file('/mnt/two')}")
+    house.power("reboot", NAS)
+    house.wait_until(NAS, "systemctl is-failed mnt-two.mount && systemctl is-active ralnode")
+    house.plug_again(NAS, disk, "/mnt/two")
+    house.wait_until(NAS, "systemctl is-active ralnode@two")
+    house.run(NAS, "sudo systemctl stop mnt-two.mount && ! systemctl is-active ralnode@two && sudo mount /mnt/two")
+    house.wait_until(NAS, "systemctl is-active ralnode@two")
+    wait_until_healthy(house)
+    passed("a node starts when its disk comes after the boot, or returns after systemd has stopped it")
+
+
 def check_later_encryption(house, key, disk):
     """Follow the manual's recipe for a machine with a single data disk, in a pool of two."""
     house.plug(LAPTOP, disk, "/mnt/one")
@@ -153,6 +209,12 @@ def check_stick_and_shared_paper(house, key, disk, stick):
     house.type(CELLAR, f"{install} --key-file /media/stick/key", answers)
     house.power("reboot", CELLAR)
     house.wait_for_file(CELLAR)
+    house.run(CELLAR, f"sudo rm {device_file('/media/stick')}")
+    house.power("reboot", CELLAR)
+    house.wait_until(CELLAR, "systemctl is-failed ralnode")
+    house.plug_again(CELLAR, stick, "/media/stick")
+    house.wait_for_file(CELLAR)
+    passed("a node that has given up waiting starts when its key stick is mounted")
     house.run(CELLAR, "sudo sed -i /stick/d /etc/fstab && sudo systemctl daemon-reload")
     assert "/media/stick is not in /etc/fstab" in house.refusal(CELLAR, "sudo ralnode doctor")
     house.run(CELLAR, "sudo umount /media/stick")
@@ -231,6 +293,9 @@ def main():
         house = House(lab)
         key = set_up_first_machine(house, first, second)
         check_reboot_and_lost_key_file(house, key)
+        check_repair_by_root(house)
+        check_locked_further_disk(house)
+        check_returning_disk(house, second)
         check_later_encryption(house, key, fourth)
         check_stick_and_shared_paper(house, key, third, stick)
         check_key_stays_with_root(house, key)

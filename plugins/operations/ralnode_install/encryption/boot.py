@@ -1,7 +1,7 @@
 """Unlocks a unit's data folder with the key file.
 
 The nodes' units run `ralnode --unlock-disk CONFIG` before each start, as root and outside their sandbox. If the folder
-stays locked, the node refuses to start and names the remedy.
+stays locked, the node refuses to start and names the remedy. waker.py starts it again once the key file is back.
 """
 
 from __future__ import annotations
