@@ -44,6 +44,7 @@ BUNDLED_COMMANDS: Final = {
     "address_show": "address",
     "address_change": "address",
     "address_candidacy": "address",
+    "address_trial": "address",
     "address_key": "address",
     "address_lease": "address",
     "smart.disks": "smart",

@@ -11,6 +11,7 @@ from typing import Final, Protocol, runtime_checkable
 
 ADDRESS_OWNER: Final = "address"
 """The owner of the pool settings `name` and `ip`; see ralnode_address/record.py."""
+SMB_PORT: Final = 445
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from ralnode.api import NodeInfo, NotFoundError, RalnodeError, RefusedError, Una
 from ralnode.dag.cid import peer_id
 from ralnode.engine.cluster.features import LEASED_ADDRESS
 from ralnode_address.authority import CertifiedKey, make_authority, pem_of
-from ralnode_address.election import Offer
+from ralnode_address.campaign import Offer
 from ralnode_address.keeper import AddressKeeper, wall_time
 from ralnode_address.lease.subnet import parse_ip
 from ralnode_address.peers import send
@@ -32,9 +32,9 @@ async def set_name(keeper: AddressKeeper, text: str, ip: str = "", *, removes_ip
     machines = (socket.gethostname(), *(each.name for each in keeper.node.engine.nodes()))
     if name in (f"{each.lower().partition('.')[0]}.local" for each in machines):
         raise RefusedError(f"{name} is the name of one of your machines. Nothing was changed. Choose another name")
-    addresses = await keeper.find_addresses()
+    networks = await keeper.find_networks(keeper.record.ip)
     _refuse_unfit_machine(keeper, port)
-    if stranger := await keeper.election.find_stranger(Offer(name, port, addresses)):
+    if stranger := await keeper.campaign.find_stranger(Offer(name, port, networks)):
         raise RefusedError(f"the device at {stranger} is called {name}. Nothing was changed. Choose another name")
     changes: dict[str, str | None] = {"name": f"{name}:{port}"}
     event = f"the pool was named {name}"
@@ -138,7 +138,7 @@ def _refuse_with_https(keeper: AddressKeeper) -> None:
 
 
 def _refuse_unfit_machine(keeper: AddressKeeper, port: int) -> None:
-    if obstacle := keeper.machine_obstacle(port):
+    if obstacle := keeper.machine_obstacle(port) or keeper.clock_fault():
         raise RefusedError(f"this machine cannot serve the pool's address: {obstacle}. Nothing was changed")
 
 

@@ -1,163 +1,193 @@
-"""Decides whether this machine holds the pool's name.
+"""Decides whether this machine holds the pool's name. This module is pure; campaign.py runs it.
 
-The candidates agree by multicast DNS, so the name follows what devices can really reach, and each LAN gets its
-own holder.
+The candidates agree by multicast DNS on the family's network, so the name follows what devices can really reach, and
+each site gets its own holder.
 
-1. The holder announces the name every three seconds, and keeps it until it fails.
-2. A candidate that misses an announcement asks every second. After eight silent seconds the name is vacant.
-3. It asks three more times, and once more for each step of its rank, which puts the machines that serve most first
-   (standbys.py). Then it catches up with its peers and claims the name.
-4. Of two holders, the one with the higher id yields. A holder also yields to a standby that would serve more. It then
-   waits eight seconds longer than the others, who may have missed its goodbye.
+1. The holder announces the name every three seconds. After eight silent seconds the name is vacant.
+2. A candidate then catches up with its peers, and asks for the name for three seconds and for those of its rank, which
+   puts the best machine first (standbys.py). Then it claims the name.
+3. The holder stays until it has an obstacle, or until a better machine has stood by for a while. It then waits eight
+   seconds longer than the others, who may have missed its goodbye.
+4. Two holders that meet each publish their `Standing`, and the lower one yields.
 5. Nobody claims a name for which a stranger, a device outside the pool, answers. A holder keeps its name, so that
    the stranger does not get all visitors.
 """
 
 from __future__ import annotations
 
-import asyncio
-import time
-from collections.abc import Callable
-from itertools import count
+from collections import deque
+from collections.abc import Mapping, Set
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from ralnode.api import LocalError, NodeId
-from ralnode.control.access import ControlAccess
-from ralnode.util.ticks import next_tick
-from ralnode_address.peers import catch_up
-from ralnode_address.responder import FloatingAddress, Responder
-from ralnode_address.rivals import Rivals
-from ralnode_address.sightings import SILENCE_SECONDS
+from ralnode.api import NodeId
+from ralnode_address import standbys
+from ralnode_address.messages import Candidacy
+from ralnode_address.sightings import SILENCE_SECONDS, Claim
 
-TICK_SECONDS: Final = 1.0
-_ANNOUNCE_TICKS: Final = 3
-_PROBE_COUNT: Final = 3
-_MEETING_SECONDS: Final = 10.0
-"""The time that a node which has just started allows for meeting a peer, before it claims the name alone."""
-_RETRY_SECONDS: Final = 10.0
+ANNOUNCE_SECONDS: Final = 3.0
+PROBE_SECONDS: Final = 3.0
+PATIENCE_SECONDS: Final = 5.0
+"""The time for which a standby must be better in something essential before the holder yields."""
+_EXTRAS_PATIENCE_SECONDS: Final = 15.0
+"""The same for a standby that only has more users or gateways. A new password reaches the machines a moment apart."""
+_DUEL_SECONDS_MAX: Final = 10.0
+"""The time after which a holder yields to one that does not, because it cannot hear this one or knows no standings."""
 
 
-class Offer(NamedTuple):
-    """The records that a candidate would publish."""
+class Standing(NamedTuple):
+    """How surely the family has been using a holder. The greater value stays.
 
-    name: str
-    port: int
-    addresses: tuple[str, ...]
+    It is fixed at the moment when the holder meets another, so both compare the same values and need no common clock.
+    """
+
+    has_lease: bool
+    has_router: bool
+    peer_count: int
+    """The fewest peers with which the holder was in touch during the last seconds. An island has fewer."""
+    tenure_seconds: int
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """What a machine knows at one moment. All times are seconds on its own steady clock."""
+
+    own: Candidacy
+    peers: Mapping[NodeId, Candidacy | None]
+    """The storing peers that are online, with None for one that has not been asked yet."""
+    asked_at: float
+    """The time at which the peers last answered."""
+    claims: Mapping[NodeId, Claim]
+    """The other holders that multicast DNS shows on the family's network."""
+    has_stranger: bool
+    is_caught_up: bool
+    """Whether the machine has pulled its peers' changes, or has tried long enough, since the name fell vacant."""
+    users: Set[str]
+    """The users who exist now. A stale machine may still have the password of one who does not."""
+    names: Mapping[NodeId, str]
 
 
 class Election:
-    """One node's part in the election.
+    """One machine's part in the election. Call `step` about once a second."""
 
-    `offer` returns None while the node is no candidate. `floating_address` returns the pool's IP address if the name
-    should give that instead of the machine's own.
-    """
-
-    def __init__(
-        self,
-        node: ControlAccess,
-        offer: Callable[[], Offer | None],
-        floating_address: Callable[[], FloatingAddress | None],
-        rivals: Rivals,
-    ) -> None:
-        self._node = node
-        self._offer = offer
-        self._floating_address = floating_address
-        self._rivals = rivals
-        self._responder: Responder | None = None
-        self._held: Offer | None = None
-        self._yielded_at = float("-inf")
-        self.fault = ""
-        """The reason why multicast DNS cannot be used."""
+    def __init__(self, me: NodeId) -> None:
+        self.held_since: float | None = None
+        self.vacant_since: float | None = None
+        self.standing: Standing | None = None
+        """What this holder publishes while it knows of another."""
+        self.unheard_holder: NodeId | None = None
+        """A member that holds the name on this network, although multicast DNS brings no word from it."""
+        self._me = me
+        self._stepped_at = self._yielded_at = float("-inf")
+        self._outdone_since: float | None = None
+        self._met_at: dict[NodeId, float] = {}
+        self._peer_counts: deque[tuple[float, int]] = deque()
+        self._last_holder = ""
 
     @property
     def is_holder(self) -> bool:
-        return self._held is not None and self._held == self._offer()
+        return self.held_since is not None
 
     @property
-    def knows_holder(self) -> bool:
-        return self.is_holder or bool(self.heard_holders)
+    def is_unsettled(self) -> bool:
+        """Tell whether the next decision depends on fresh answers from the peers."""
+        waits = (self.vacant_since, self._outdone_since, self.standing, self.unheard_holder)
+        return any(each is not None for each in waits)
 
-    @property
-    def heard_holders(self) -> list[NodeId]:
-        return self._responder.sightings.holders(time.monotonic()) if self._responder else []
+    def step(self, now: float, view: View) -> str:
+        """Advance to `now`. Return the reason if this machine has just claimed or given up the name, and otherwise ""."""
+        has_paused = now - self._stepped_at >= SILENCE_SECONDS
+        self._stepped_at = now
+        self._count_peers(now, view)
+        self._find_unheard_holder(view)
+        if has_paused or view.own.obstacle:
+            return self.withdraw(view.own.obstacle or "it was frozen or asleep")
+        if self.held_since is None:
+            return self._await_vacancy(now, view)
+        reason = self._face_rivals(now, view, now - self.held_since) or self._face_standbys(view)
+        if not reason:
+            return ""
+        self._yielded_at = now
+        return self._step_down(reason)
 
-    @property
-    def conflict(self) -> str:
-        """The address of a stranger that keeps answering for the name, or ""."""
-        return self._responder.sightings.lasting_stranger(time.monotonic()) if self._responder else ""
+    def withdraw(self, reason: str) -> str:
+        """Stop holding or awaiting the name. Return the reason if this machine held it, and otherwise ""."""
+        self.unheard_holder = None
+        return self._step_down(reason)
 
-    async def find_stranger(self, offer: Offer) -> str:
-        """Ask for a name, and return the address of a device outside the pool that has it, or "". Raises LocalError."""
-        responder = self._make_responder(offer)
-        async with responder.open():
-            for _ in range(_PROBE_COUNT):
-                responder.ask()
-                await asyncio.sleep(TICK_SECONDS)
-            return responder.sightings.stranger(time.monotonic())
+    def _step_down(self, reason: str) -> str:
+        was_holder = self.is_holder
+        self.held_since = self.vacant_since = self.standing = self._outdone_since = None
+        self._met_at = {}
+        return reason if was_holder else ""
 
-    async def run(self) -> None:
-        """Take part until cancelled."""
-        engine, deadline = self._node.engine, time.monotonic() + _MEETING_SECONDS
-        while True:
-            await next_tick(TICK_SECONDS)
-            is_meeting = len(engine.nodes()) > 1 and not engine.live_storing() and time.monotonic() < deadline
-            if is_meeting or not (offer := self._offer()):
+    def _count_peers(self, now: float, view: View) -> None:
+        answers = [(peer, each) for peer, each in view.peers.items() if each is not None and each.drive is not None]
+        count = sum(not standbys.are_apart(self._me, view.own, peer, each) for peer, each in answers)
+        self._peer_counts.append((now, count))
+        while self._peer_counts[0][0] <= now - SILENCE_SECONDS:
+            self._peer_counts.popleft()
+
+    def _find_unheard_holder(self, view: View) -> None:
+        """Find a holder that hears this one or has answered its ARP probe. Remember it until it is heard or yields."""
+        known, self.unheard_holder = self.unheard_holder, None
+        for peer, each in view.peers.items():
+            if each is None or not each.held_url or peer in view.claims:
                 continue
-            try:
-                await self._take_part(offer)
-            except LocalError as error:
-                self.fault = str(error)
-                await asyncio.sleep(_RETRY_SECONDS)
+            has_answered_probe = each.lease.is_leased and each.lease.hardware_address == view.own.lease.occupant
+            is_neighbour = has_answered_probe or self._me.hex() in each.heard_holders
+            if peer == known or (self.is_holder and is_neighbour):
+                self.unheard_holder = peer
 
-    async def _take_part(self, offer: Offer) -> None:
-        responder = self._make_responder(offer)
-        async with responder.open():
-            self._responder, self.fault = responder, ""
-            try:
-                if await self._await_vacancy(responder, offer):
-                    await self._hold(responder, offer)
-            finally:
-                self._responder = self._held = None
+    def _await_vacancy(self, now: float, view: View) -> str:
+        for holder in view.claims:
+            self._last_holder = view.names.get(holder, "")
+        has_just_yielded = now - self._yielded_at < SILENCE_SECONDS
+        if view.claims or view.has_stranger or self.unheard_holder or has_just_yielded:
+            self.vacant_since = None
+            return ""
+        if self.vacant_since is None:
+            self.vacant_since = now
+        wait_seconds = PROBE_SECONDS + standbys.find_rank(self._me, view.own, view.peers, view.users)
+        if now - self.vacant_since < wait_seconds or not view.is_caught_up:
+            return ""
+        self.held_since, self.vacant_since = now, None
+        last_holder, self._last_holder = self._last_holder, ""
+        return f"{last_holder} no longer answers for it" if last_holder else "no other machine answers for it"
 
-    async def _await_vacancy(self, responder: Responder, offer: Offer) -> bool:
-        """Return True when this node should claim the name, and False when its offer has changed."""
+    def _face_rivals(self, now: float, view: View, tenure_seconds: float) -> str:
+        """Return the reason for yielding to another holder, or ""."""
+        claims = dict(view.claims)
+        if self.unheard_holder and (unheard := view.peers[self.unheard_holder]):
+            claims[self.unheard_holder] = Claim(view.asked_at, unheard.standing)
+        self._met_at = {rival: self._met_at.get(rival, now) for rival in claims}
+        if not claims:
+            self.standing = None
+            return ""
+        lease = view.own.lease
+        if self.standing is None:
+            peer_count = min(count for _, count in self._peer_counts)
+            self.standing = Standing(lease.is_leased, not lease.is_cut_off, peer_count, round(tenure_seconds))
+        for rival, claim in claims.items():
+            name = view.names.get(rival, "another machine")
+            if (claim.standing, self._me) > (self.standing, rival):  # of equals, the lower id stays
+                return f"{name} holds it too, and has been in touch with the network for longer"
+            answer = view.peers.get(rival)
+            may_stay = answer is not None and answer.held_url and answer.lease.is_leased >= lease.is_leased
+            if may_stay and not claim.standing and claim.heard_at - self._met_at[rival] >= _DUEL_SECONDS_MAX:
+                return f"{name} holds it too, and does not yield"
+        return ""
 
-        def is_vacant() -> bool:
-            now = time.monotonic()
-            is_heard = responder.sightings.holders(now) or responder.sightings.stranger(now)
-            has_just_yielded = now - self._yielded_at < SILENCE_SECONDS
-            return not (is_heard or has_just_yielded or self._rivals.is_name_taken())
-
-        unanswered_count = 0
-        while self._offer() == offer:
-            if not responder.sightings.holders(time.monotonic(), (_ANNOUNCE_TICKS + 1) * TICK_SECONDS):
-                responder.ask()
-            await asyncio.sleep(TICK_SECONDS)
-            unanswered_count = unanswered_count + 1 if is_vacant() else 0
-            if unanswered_count >= _PROBE_COUNT and unanswered_count >= _PROBE_COUNT + self._rivals.rank():
-                await catch_up(self._node)
-                if is_vacant():
-                    return self._offer() == offer
-        return False
-
-    async def _hold(self, responder: Responder, offer: Offer) -> None:
-        self._held = offer  # the root unit probes for the IP address while the name is announced
-        await responder.claim(self._floating_address())
-        self._node.log_event("info", f"{offer.name} now leads to this machine")
-        for tick in count(1):
-            await asyncio.sleep(TICK_SECONDS)
-            is_outranked = any(each < self._node.identity.id for each in responder.sightings.holders(time.monotonic()))
-            if is_outranked or self._offer() != offer:
-                break
-            if self._rivals.should_yield():
-                self._yielded_at = time.monotonic()
-                break
-            await responder.redirect(self._floating_address())
-            if tick % _ANNOUNCE_TICKS == 0:
-                responder.announce()
-            if tick % (2 * _ANNOUNCE_TICKS) == 0:
-                responder.ask()  # a stranger speaks only when it is asked
-        self._node.log_event("info", f"{offer.name} no longer leads to this machine")
-
-    def _make_responder(self, offer: Offer) -> Responder:
-        return Responder(*offer, self._node.identity, lambda: [each.id for each in self._node.engine.nodes()])
+    def _face_standbys(self, view: View) -> str:
+        """Return the reason for yielding to a better machine, or ""."""
+        successor = standbys.find_better(self._me, view.own, view.peers, view.users)
+        if successor is None:
+            self._outdone_since = None
+            return ""
+        if self._outdone_since is None:
+            self._outdone_since = self._stepped_at
+        patience_seconds = PATIENCE_SECONDS if successor.has_more_essentials else _EXTRAS_PATIENCE_SECONDS
+        if view.asked_at - self._outdone_since < patience_seconds:  # only an answer from after the wait counts
+            return ""
+        name = view.names.get(successor.node, "another machine")
+        return f"{name} serves what this machine does not: {successor.advantage}"

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import cached_property
 from typing import Final, cast, override
 
-from ralnode.api import ClusterStatus, NodeCommand, NodeInfo, UsageError
+from ralnode.api import ClusterStatus, NodeCommand, NodeId, NodeInfo, UsageError
 from ralnode.api.problems import ADDRESS_FAILING, Problem
 from ralnode.control.access import ControlAccess
 from ralnode.dag.cid import peer_id
 from ralnode.internal.extension import NodeExtension
 from ralnode.internal.jobs import LEASE, Job
 from ralnode.status.text import with_remarks
-from ralnode_address import changes
+from ralnode_address import changes, trials
 from ralnode_address.authority import fingerprint_of
 from ralnode_address.keeper import AddressKeeper
 from ralnode_address.messages import (
@@ -25,9 +25,11 @@ from ralnode_address.messages import (
     LeaseAnswer,
     LeaseReport,
     MachineLine,
+    TrialAnswer,
+    TrialParams,
 )
 from ralnode_address.peers import ask_candidacies, catch_up
-from ralnode_address.standbys import find_holder, find_shortcomings, find_standbys, merit_of
+from ralnode_address.standbys import find_holder, serves_drive
 
 NO_STANDBY: Final = "No machine stands by for the SMB shares at the pool's address; `ralnode address` says why."
 
@@ -45,16 +47,14 @@ async def show(node: ControlAccess, _params: object = None) -> AddressAnswer:
     if not record.name:
         return AddressAnswer()
     candidacies = await ask_candidacies(node) | {node.identity.id: keeper.candidacy()}
-    has_smb = keeper.drive.pool_has_smb
-    holder = find_holder(candidacies)
-    standbys = find_standbys(candidacies, holder, has_smb=has_smb) if holder else []
+    shortcomings = keeper.find_shortcomings(candidacies)
+    standbys = _find_standbys(candidacies, shortcomings)
     machines = []
     for info in sorted(node.engine.nodes(), key=lambda each: each.name):
         if not info.laptop and (own := candidacies.get(info.id)):
             if own.obstacle and _is_further_disk(info, node.engine.nodes()):
                 continue  # it has no page, and its machine has a line of its own
             host = info.addresses[0].host if info.addresses else ""
-            shortcomings = [] if own.obstacle else find_shortcomings(candidacies, info.id, holder, has_smb=has_smb)
             line = MachineLine(
                 peer_id(info.id),
                 info.name,
@@ -63,7 +63,7 @@ async def show(node: ControlAccess, _params: object = None) -> AddressAnswer:
                 has_key=own.has_key,
                 obstacle=own.obstacle,
                 is_standby=info.id in standbys,
-                shortcomings=tuple(shortcomings),
+                shortcomings=tuple(shortcomings.get(info.id, ())),
                 has_lease=own.lease.is_leased,
             )
             machines.append(line)
@@ -81,6 +81,11 @@ async def show(node: ControlAccess, _params: object = None) -> AddressAnswer:
         record.ip,
         keeper.lease.report,
     )
+
+
+def _find_standbys(candidacies: Mapping[NodeId, Candidacy], shortcomings: Mapping[NodeId, list[str]]) -> list[NodeId]:
+    holder = find_holder(candidacies)
+    return [node for node, texts in shortcomings.items() if holder and node != holder and not texts]
 
 
 def _is_further_disk(info: NodeInfo, nodes: Iterable[NodeInfo]) -> bool:
@@ -112,6 +117,11 @@ async def tell_candidacy(node: ControlAccess, _params: object) -> Candidacy:
     return keeper_of(node).candidacy()
 
 
+async def try_neighbour(node: ControlAccess, params: TrialParams) -> TrialAnswer:
+    """Try the services of a peer on this machine's LAN."""
+    return await trials.carry_out(params, keeper_of(node).networks)
+
+
 async def take_lease_report(node: ControlAccess, report: LeaseReport) -> LeaseAnswer:
     """Take the report of the root unit, and tell it whether this machine should have the pool's IP address."""
     keeper = keeper_of(node)
@@ -136,6 +146,7 @@ class AddressExtension(NodeExtension):
         NodeCommand("address_show", show, from_peer=True, from_page=True),
         NodeCommand("address_change", change, ChangeParams),  # it sends the key, so neither peers nor the page may ask
         NodeCommand("address_candidacy", tell_candidacy, from_peer=True),
+        NodeCommand("address_trial", try_neighbour, TrialParams, from_peer=True),
         NodeCommand("address_key", take_key, KeyParams, from_peer=True),
         NodeCommand("address_lease", take_lease_report, LeaseReport),
     )
@@ -158,8 +169,16 @@ class AddressExtension(NodeExtension):
         url = self.keeper.address.url
         if not url:
             return status
-        remarks = [NO_STANDBY] if self.keeper.rivals.lacks_standby() else []
+        remarks = [NO_STANDBY] if self._lacks_standby() else []
         return replace(with_remarks(status, remarks), pool_url=url)
+
+    def _lacks_standby(self) -> bool:
+        """Tell whether the pool has SMB and a holder, but no machine that stands by."""
+        keeper = self.keeper
+        if not keeper.drive.pool_has_smb or None in keeper.rivals.peers().values():
+            return False
+        candidacies = keeper.candidacies()
+        return bool(find_holder(candidacies)) and not _find_standbys(candidacies, keeper.find_shortcomings(candidacies))
 
     @override
     def jobs(self) -> Iterable[Job]:
@@ -167,4 +186,4 @@ class AddressExtension(NodeExtension):
 
     def is_drive_served(self) -> bool:
         """Implement `DriveElection`."""
-        return any(each.held_url and merit_of(each).serves_drive for each in self.keeper.rivals.candidacies().values())
+        return any(each.held_url and serves_drive(each) for each in self.keeper.candidacies().values())

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import Final
 
 from ralnode.internal.pool_drive import Drive
+
+PAGE: Final = "the page"
+SMB: Final = "SMB"
+"""The names of two services in a trial. A gateway has its own name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +42,8 @@ class LeaseReport:
     """The reason why this machine cannot take the address."""
     occupant: str = ""
     """The MAC address of another device that had the address within the last minute."""
+    is_cut_off: bool = False
+    """Whether the router has lately left this holder's ARP requests unanswered."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +71,34 @@ class Candidacy:
     drive: Drive | None = None
     """The state of its SMB shares; None if the node did not answer."""
     heard_holders: tuple[str, ...] = ()
-    """The ids, in hexadecimal, of the holders whose announcements it hears. These are on its LAN."""
+    """The ids, in hexadecimal, of the other holders that it hears on the family's network."""
     lease_obstacle: str = ""
     """The reason why it cannot lease the pool's IP address, with the remedy; empty if it can, or if the pool has none."""
     lease: LeaseReport = LeaseReport()
     ports: Mapping[str, int] = field(default_factory=dict)
     """The ports of its gateways for S3 and WebDAV, by the gateway's name."""
+    closed_ports: Mapping[str, int] = field(default_factory=dict)
+    """The ports at which its neighbours get no answer, by the service's name."""
+    unfitness: str = ""
+    """The reason why it cannot take in changes, with the remedy. It may hold the name while no better machine can."""
+    has_failed_disk: bool = False
+    """Whether it cannot even read its files."""
+    standing: tuple[int, ...] = ()
+    """The values of its `Standing`, for a holder that it cannot reach by multicast."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrialParams:
+    """The services that a neighbour should try: the asker's address on the family's network, and their ports by name."""
+
+    host: str
+    ports: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class TrialAnswer:
+    closed: tuple[str, ...]
+    """The names of the services that gave no answer."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,19 +4,19 @@ python-zeroconf does not defend host names, so election.py does that with what i
 holder publishes a TXT record with a tag that only members can compute. An address without such a tag is a stranger's.
 
 zeroconf gives the same answer on all its interfaces, so each interface has an instance of its own, with its own addresses.
+All interfaces answer, but only those on the family's network listen.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager
-from ipaddress import ip_address, ip_network
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from ipaddress import ip_address
 from typing import Final, NamedTuple
 
-import ifaddr
 from zeroconf import (  # type: ignore[attr-defined]  # its `__all__` omits the DNS classes
     DNSAddress,
     DNSOutgoing,
@@ -32,17 +32,17 @@ from zeroconf import Error as ZeroconfError
 from zeroconf.asyncio import AsyncZeroconf
 
 from ralnode.api import Identity, LocalError, NodeId
-from ralnode.api.lan import ANY, has_carrier, lan_networks, published_hosts
-from ralnode.text.peer_text import is_ip
-from ralnode_address.sightings import Sightings
+from ralnode.core.clock import seconds_since_boot
+from ralnode_address.networks import Networks
+from ralnode_address.sightings import Claim, Sightings
 
 _SERVICE_TYPE: Final = "_http._tcp.local."
 _TTL_SECONDS: Final = 10
 """A device that misses the announcement of a new holder asks again after this time."""
-_ADDRESSES_MAX: Final = 4
-"""The most addresses that are published. They must fit one value of a TXT record."""
 _TYPE_A, _TYPE_TXT, _TYPE_AAAA, _CLASS_IN = 1, 16, 28, 1
 _IP_MULTICAST_ALL: Final = 49
+_ERRORS: Final = (OSError, RuntimeError, ZeroconfError)
+"""What zeroconf raises. RuntimeError means that an interface has just gone."""
 
 
 class FloatingAddress(NamedTuple):
@@ -52,36 +52,15 @@ class FloatingAddress(NamedTuple):
     ip: str
 
 
-def lan_addresses(bound_host: str) -> tuple[str, ...]:
-    """Return the LAN addresses of a listener, without those of VPNs, containers and unplugged devices. IPv6 counts only
-    without IPv4.
+@dataclass(slots=True)
+class _Link:
+    """One network device's instance of zeroconf."""
 
-    The result is sorted, so that a change of routes does not make the holder give up the name.
-    """
-    networks = [ip_network(each) for each in lan_networks()]
-    hosts = published_hosts("", is_dual_stack=bound_host == "::") if bound_host in ANY else [bound_host]
-    found = [host for host in hosts if is_ip(host) and any(ip_address(host) in each for each in networks)]
-    usable: list[str] = []
-    for device, addresses in _by_device(found).items():
-        if has_carrier(device):
-            usable += [each for each in addresses if ":" not in each] or addresses
-    return tuple(sorted(usable[:_ADDRESSES_MAX]))
-
-
-def _by_device(addresses: Iterable[str]) -> dict[str, list[str]]:
-    """Group addresses by the network device that has them, in their order. Raises OSError if one has just gone."""
-    devices = {}
-    for adapter in ifaddr.get_adapters():
-        for own in adapter.ips:
-            host = own.ip if isinstance(own.ip, str) else own.ip[0]
-            devices[ip_address(host)] = adapter.name.partition(":")[0]  # `eth0:1` is an alias of `eth0`
-    groups: dict[str, list[str]] = {}
-    for address in addresses:
-        device = devices.get(ip_address(address))
-        if device is None:
-            raise OSError(f"no interface has the address {address}")
-        groups.setdefault(device, []).append(address)
-    return groups
+    instance: AsyncZeroconf
+    addresses: tuple[str, ...]
+    is_family: bool
+    service: ServiceInfo | None = None
+    """The records that it publishes."""
 
 
 def _confine(zeroconf: Zeroconf, device: str) -> None:
@@ -106,90 +85,99 @@ async def _close(instances: Iterable[AsyncZeroconf]) -> None:
 
 
 class Responder(RecordUpdateListener):
-    """The mDNS endpoint for one name on one set of addresses. Use it inside `open`."""
+    """The mDNS endpoint for one name. Use it inside `open`."""
 
-    def __init__(
-        self,
-        name: str,
-        port: int,
-        addresses: Sequence[str],
-        identity: Identity,
-        members: Callable[[], Iterable[NodeId]],
-    ) -> None:
+    def __init__(self, name: str, port: int, identity: Identity, members: Callable[[], Iterable[NodeId]]) -> None:
         self.sightings = Sightings()
-        self._identity, self._members, self._addresses = identity, members, list(addresses)
+        self._identity, self._members = identity, members
         self._host, self._port = f"{name}.", port
         self._service_name = f"{name.removesuffix('.local')}.{_SERVICE_TYPE}"
-        self._services: dict[AsyncZeroconf, ServiceInfo] = {}
-        """Each interface's instance of zeroconf, and the records that it publishes."""
-        self._interfaces: dict[AsyncZeroconf, tuple[str, list[str]]] = {}
-        """The device and the machine's own addresses for each instance."""
-        self._floating: FloatingAddress | None = None
+        self._links: dict[str, _Link] = {}
 
     @asynccontextmanager
-    async def open(self) -> AsyncIterator[None]:
+    async def open(self, networks: Networks) -> AsyncIterator[None]:
         """Listen for the duration of the context, and withdraw the name at its end. Raises LocalError."""
         try:
             try:
-                for device, addresses in _by_device(self._addresses).items():
-                    await self._listen_on(device, addresses)
+                await self.follow(networks)
                 yield
             finally:
-                await _close(self._services)
-        except (OSError, RuntimeError, ZeroconfError) as error:  # RuntimeError: an interface has just gone
+                await _close(link.instance for link in self._links.values())
+        except _ERRORS as error:
             raise LocalError(f"multicast DNS does not work ({str(error) or type(error).__name__})") from error
+
+    async def follow(self, networks: Networks) -> None:
+        """Open and close the devices that have come, gone or changed. Only a failure of the family's is an error."""
+        for device, link in list(self._links.items()):
+            if set(link.addresses) != set(networks.addresses.get(device, ())):
+                await self._drop(device)
+        for device, addresses in networks.addresses.items():
+            if device in self._links:
+                continue
+            try:
+                await self._add(device, addresses, is_family=networks.is_family(addresses[0]))
+            except _ERRORS:
+                await self._drop(device)
+                if addresses[0] == networks.family_host:
+                    raise
+
+    async def _add(self, device: str, addresses: tuple[str, ...], *, is_family: bool) -> None:
+        version = IPVersion.V6Only if ":" in addresses[0] else IPVersion.V4Only
+        instance = AsyncZeroconf(interfaces=list(addresses), ip_version=version)
+        self._links[device] = _Link(instance, addresses, is_family)
+        await instance.zeroconf.async_wait_for_start()
+        _confine(instance.zeroconf, device)
+        if is_family:
+            instance.zeroconf.async_add_listener(self, None)
+
+    async def _drop(self, device: str) -> None:
+        """Close a device without a goodbye, which the other machines would take for the end of the claim."""
+        if link := self._links.pop(device, None):
+            if link.service is not None:
+                link.instance.zeroconf.registry.async_remove(link.service)
+            with suppress(*_ERRORS):
+                await _close([link.instance])
 
     def ask(self) -> None:
         """Ask who has the name. Answers come by multicast, since Avahi on this machine could take a unicast one."""
         query = DNSOutgoing(0)
         for name, kind in ((self._host, _TYPE_A), (self._host, _TYPE_AAAA), (self._service_name, _TYPE_TXT)):
             query.add_question(DNSQuestion(name, kind, _CLASS_IN))
-        for instance in self._services:
-            instance.zeroconf.async_send(query)
+        for link in self._links.values():
+            if link.is_family:
+                link.instance.zeroconf.async_send(query)
 
-    async def claim(self, floating: FloatingAddress | None = None) -> None:
-        """Answer for the name from now on. zeroconf's own probe is skipped, as it would find the last holder in its cache."""
-        self._describe_all(floating)
-        announcements = [
-            await instance.zeroconf.async_register_service(service, cooperating_responders=True)
-            for instance, service in self._services.items()
-        ]
+    async def publish(self, floating: FloatingAddress | None, standing: Sequence[int]) -> None:
+        """Answer for the name from now on, and announce whatever has changed in the answer.
+
+        zeroconf's own probe is skipped, as it would find the last holder in its cache.
+        """
+        announcements = []
+        for device, link in self._links.items():
+            addresses = [floating.ip] if floating and floating.device == device else list(link.addresses)
+            service = self._describe(addresses, standing if link.is_family else ())
+            if link.service is None or link.service.text != service.text:
+                link.service = service
+                announcements.append(await link.instance.zeroconf.async_update_service(service))
         await asyncio.gather(*announcements)
 
-    async def redirect(self, floating: FloatingAddress | None) -> None:
-        """Let the claimed name give the pool's IP address, or the machine's own again."""
-        if floating != self._floating:
-            self._describe_all(floating)
-            updates = [await instance.zeroconf.async_update_service(each) for instance, each in self._services.items()]
-            await asyncio.gather(*updates)
-
-    def _describe_all(self, floating: FloatingAddress | None) -> None:
-        self._floating = floating
-        for instance, (device, addresses) in self._interfaces.items():
-            published = [floating.ip] if floating and floating.device == device else addresses
-            self._services[instance] = self._describe(published)
-
     def announce(self) -> None:
-        for instance, service in self._services.items():
-            instance.zeroconf.async_send(instance.zeroconf.generate_service_broadcast(service, None))
+        for link in self._links.values():
+            if link.service is not None:
+                zeroconf = link.instance.zeroconf
+                zeroconf.async_send(zeroconf.generate_service_broadcast(link.service, None))
 
-    async def _listen_on(self, device: str, addresses: list[str]) -> None:
-        service = self._describe(addresses)
-        version = IPVersion.V6Only if ":" in addresses[0] else IPVersion.V4Only
-        instance = AsyncZeroconf(interfaces=addresses, ip_version=version)
-        self._services[instance] = service
-        self._interfaces[instance] = (device, addresses)
-        await instance.zeroconf.async_wait_for_start()
-        _confine(instance.zeroconf, device)
-        instance.zeroconf.async_add_listener(self, None)
-
-    def _describe(self, addresses: list[str]) -> ServiceInfo:
-        listed = ",".join(addresses).encode()
+    def _describe(self, addresses: list[str], standing: Sequence[int]) -> ServiceInfo:
+        me, listed = self._identity.id, ",".join(addresses).encode()
+        properties = {b"at": listed, b"by": self._tag(me, listed)}
+        if standing:
+            values = " ".join(str(int(each)) for each in standing).encode()
+            properties |= {b"standing": values, b"standing-by": self._tag(me, b"standing " + values)}
         return ServiceInfo(
             _SERVICE_TYPE,
             self._service_name,
             port=self._port,
-            properties={b"at": listed, b"by": self._tag(self._identity.id, listed)},
+            properties=properties,
             server=self._host,
             parsed_addresses=addresses,
             host_ttl=_TTL_SECONDS,
@@ -204,15 +192,21 @@ class Responder(RecordUpdateListener):
             if isinstance(record, DNSText) and record.key == self._service_name.lower():
                 self._note_claim(record)
             elif isinstance(record, DNSAddress) and record.key == self._host and len(record.address) in (4, 16):
-                self.sightings.note_address(str(ip_address(record.address)), time.monotonic())
+                self.sightings.note_address(str(ip_address(record.address)), seconds_since_boot())
 
     def _note_claim(self, record: DNSText) -> None:
         values = ServiceInfo(_SERVICE_TYPE, self._service_name, properties=record.text).properties
-        listed = values.get(b"at") or b""
-        for node in self._members():
-            if values.get(b"by") == self._tag(node, listed):
-                addresses = listed.decode(errors="replace").split(",")
-                self.sightings.note_claim(node, addresses, time.monotonic(), is_withdrawn=not record.ttl)
+        listed, standing = values.get(b"at") or b"", values.get(b"standing") or b""
+        node = next((each for each in self._members() if values.get(b"by") == self._tag(each, listed)), None)
+        if node is None:
+            return
+        now = seconds_since_boot()
+        self.sightings.note_member_addresses(listed.decode(errors="replace").split(","), now)
+        if values.get(b"standing-by") != self._tag(node, b"standing " + standing):
+            standing = b""
+        if node != self._identity.id:
+            claim = Claim(now, tuple(int(each) for each in standing.split() if each.isdigit()))
+            self.sightings.note_claim(node, claim if record.ttl else None)
 
-    def _tag(self, node: NodeId, listed: bytes) -> bytes:
-        return self._identity.derive("address-v1", node + listed, 16).hex().encode()
+    def _tag(self, node: NodeId, text: bytes) -> bytes:
+        return self._identity.derive("address-v1", node + text, 16).hex().encode()

@@ -1,9 +1,9 @@
-"""Remembers who was recently heard to answer for the pool's name. Times are monotonic seconds."""
+"""Remembers who was recently heard to answer for the pool's name. Times are seconds on a steady clock."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from ralnode.api import NodeId
 
@@ -17,19 +17,30 @@ _ADDRESSES_MAX: Final = 64
 """The most addresses that are remembered, since anybody on the LAN can send some."""
 
 
+class Claim(NamedTuple):
+    """A member's latest word that it holds the name."""
+
+    heard_at: float
+    standing: tuple[int, ...] = ()
+    """The values of its `Standing`; empty while it knows of no other holder."""
+
+
 class Sightings:
     """The claims of members, and the addresses that were given for the name."""
 
     def __init__(self) -> None:
-        self._claims: dict[NodeId, float] = {}
+        self._claims: dict[NodeId, Claim] = {}
         self._member_addresses: dict[str, float] = {}
         self._other_addresses: dict[str, tuple[float, float]] = {}
         """The first and the last time of each address that no member has claimed."""
 
-    def note_claim(self, node: NodeId, addresses: Iterable[str], now: float, *, is_withdrawn: bool = False) -> None:
-        self._claims[node] = now
-        if is_withdrawn:
-            del self._claims[node]
+    def note_claim(self, node: NodeId, claim: Claim | None) -> None:
+        """Note another member's claim, or with None its goodbye."""
+        self._claims.pop(node, None)
+        if claim is not None:
+            self._claims[node] = claim
+
+    def note_member_addresses(self, addresses: Iterable[str], now: float) -> None:
         for address in addresses:
             self._member_addresses[address] = now
             self._other_addresses.pop(address, None)
@@ -43,8 +54,8 @@ class Sightings:
         elif address not in self._member_addresses and len(others) < _ADDRESSES_MAX:
             others[address] = (now, now)
 
-    def holders(self, now: float, within_seconds: float = SILENCE_SECONDS) -> list[NodeId]:
-        return [node for node, last in self._claims.items() if now - last < within_seconds]
+    def claims(self, now: float, within_seconds: float = SILENCE_SECONDS) -> dict[NodeId, Claim]:
+        return {node: claim for node, claim in self._claims.items() if now - claim.heard_at < within_seconds}
 
     def stranger(self, now: float) -> str:
         """Return the address of a device outside the pool that answers for the name, or ""."""

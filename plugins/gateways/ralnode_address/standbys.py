@@ -6,89 +6,164 @@ standby too, but the election prefers the candidate that serves most.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 from typing import Final, NamedTuple
 
 from ralnode.api import NodeId
 from ralnode.util.phrases import join_words
-from ralnode_address.messages import Candidacy
+from ralnode_address.messages import PAGE, SMB, Candidacy
 
 _RANK_MAX: Final = 4
 """The limit on the rank among equal candidates. Those that reach it may claim together, which the election settles."""
-_INFERIOR_RANK: Final = 3
-"""The rank that is added if another candidate serves more. It leaves that candidate time to catch up first."""
+_INFERIOR_RANK: Final = 7
+"""The rank that is added if another candidate serves more. It outlasts that candidate's longest wait for changes."""
+_DRIVE: Final = "the SMB shares"
+_ESSENTIALS: Final = ("the files", _DRIVE, "the IP address", "the latest changes", "the page")
+"""What a holder should serve, the most important first."""
 
 
 class Merit(NamedTuple):
-    """What a machine would serve. A greater value is better."""
+    """What a machine would serve, in the words of the event log."""
 
-    serves_drive: bool
-    can_lease: bool
-    user_count: int
+    essentials: frozenset[str]
+    extras: frozenset[str]
+
+    @property
+    def order(self) -> tuple[int, ...]:
+        """A key that is greater for a better machine."""
+        return (*(each in self.essentials for each in _ESSENTIALS), len(self.extras))
 
 
-def merit_of(candidacy: Candidacy) -> Merit:
+class Successor(NamedTuple):
+    """A machine that is better than the holder."""
+
+    node: NodeId
+    advantage: str
+    has_more_essentials: bool
+
+
+def serves_drive(candidacy: Candidacy) -> bool:
     drive = candidacy.drive
-    if drive is None or drive.closed_because or drive.conflict:
-        return Merit(False, not candidacy.lease_obstacle, 0)
-    return Merit(True, not candidacy.lease_obstacle, len(drive.users))
+    return drive is not None and not (drive.closed_because or drive.conflict or SMB in candidacy.closed_ports)
 
 
-def find_rank(me: NodeId, own: Candidacy, peers: Mapping[NodeId, Candidacy | None]) -> int:
+def _passwords_of(candidacy: Candidacy) -> set[str]:
+    """Return the users who can sign in to a machine's shares."""
+    return set(candidacy.drive.users) if candidacy.drive and serves_drive(candidacy) else set()
+
+
+def merit_of(candidacy: Candidacy, users: Set[str]) -> Merit:
+    """Judge a machine. Only the passwords of `users` count."""
+    has_drive, has_page = serves_drive(candidacy), PAGE not in candidacy.closed_ports
+    if candidacy.has_failed_disk or not (has_drive or has_page):
+        return Merit(frozenset(), frozenset())
+    served = (True, has_drive, not candidacy.lease_obstacle, not candidacy.unfitness, has_page)
+    essentials = frozenset(each for each, is_served in zip(_ESSENTIALS, served, strict=True) if is_served)
+    extras = {f"the user {user}" for user in _passwords_of(candidacy) if user in users}
+    if candidacy.closed_ports.keys() <= {PAGE, SMB}:
+        extras.add("the gateways")
+    return Merit(essentials, frozenset(extras))
+
+
+def holders_known_to(node: NodeId, candidacy: Candidacy) -> set[str]:
+    """Return the ids, in hexadecimal, of the holders on a machine's network. It may be one of them."""
+    return {*candidacy.heard_holders, node.hex()} if candidacy.held_url else set(candidacy.heard_holders)
+
+
+def are_apart(node: NodeId, own: Candidacy, peer: NodeId, other: Candidacy) -> bool:
+    """Tell whether two machines follow different holders, so that they are at different sites or on different islands."""
+    here, there = holders_known_to(node, own), holders_known_to(peer, other)
+    return bool(here and there and here.isdisjoint(there))
+
+
+def find_rank(me: NodeId, own: Candidacy, peers: Mapping[NodeId, Candidacy | None], users: Set[str]) -> int:
     """Return the number of seconds for which this node leaves a vacant name to the others.
 
     `peers` has the storing nodes that are online. One whose candidacy is unknown counts as an equal.
     """
-    own_merit = merit_of(own)
+    own_order = merit_of(own, users).order
     ahead_count = 0
     has_superior = False
     for peer, candidacy in peers.items():
         if candidacy is not None and (candidacy.obstacle or candidacy.held_url):
             continue
-        merit = own_merit if candidacy is None else merit_of(candidacy)
-        has_superior |= merit > own_merit
-        ahead_count += merit > own_merit or (merit == own_merit and peer < me)
+        order = own_order if candidacy is None else merit_of(candidacy, users).order
+        has_superior |= order > own_order
+        ahead_count += order > own_order or (order == own_order and peer < me)
     return min(ahead_count, _RANK_MAX) + _INFERIOR_RANK * has_superior
 
 
+def find_better(
+    holder: NodeId, own: Candidacy, peers: Mapping[NodeId, Candidacy | None], users: Set[str]
+) -> Successor | None:
+    """Find the best candidate on the holder's network that serves more than it, and lacks nothing essential that it has."""
+    own_merit = merit_of(own, users)
+    merits = {
+        peer: merit_of(each, users)
+        for peer, each in peers.items()
+        if each is not None and not each.obstacle and holder.hex() in each.heard_holders
+    }
+    for peer in sorted(merits, key=lambda each: merits[each].order, reverse=True):
+        essentials, extras = merits[peer]
+        if essentials > own_merit.essentials:
+            return Successor(peer, join_words(sorted(essentials - own_merit.essentials)), has_more_essentials=True)
+        if essentials == own_merit.essentials and extras > own_merit.extras:
+            return Successor(peer, join_words(sorted(extras - own_merit.extras)), has_more_essentials=False)
+    return None
+
+
 def find_holder(candidacies: Mapping[NodeId, Candidacy]) -> NodeId | None:
-    """Return the holder that the family uses. Each LAN has its own, so this prefers the lease, and then the shares."""
-    holders = sorted(node for node, each in candidacies.items() if each.held_url)
-    return max(holders, key=lambda node: (candidacies[node].lease.is_leased, merit_of(candidacies[node])), default=None)
+    """Return the holder that the family most likely uses. Each site and each island has its own."""
+
+    def likelihood(node: NodeId) -> tuple[bool, ...]:
+        own = candidacies[node]
+        return (not own.lease.is_cut_off, own.lease.is_leased, serves_drive(own))
+
+    return max(sorted(node for node, each in candidacies.items() if each.held_url), key=likelihood, default=None)
 
 
-def find_standbys(candidacies: Mapping[NodeId, Candidacy], holder: NodeId, *, has_smb: bool) -> list[NodeId]:
-    """Return the nodes that would serve all that `holder` serves. `has_smb` says that the pool has a drive."""
-    return [
-        node
-        for node, each in candidacies.items()
-        if node != holder and not each.obstacle and not find_shortcomings(candidacies, node, holder, has_smb=has_smb)
-    ]
-
-
-def find_shortcomings(
-    candidacies: Mapping[NodeId, Candidacy], node: NodeId, holder: NodeId | None, *, has_smb: bool
-) -> list[str]:
-    """Say what a candidate, or the holder itself, lacks for serving everything. Each text ends with its remedy."""
-    own = candidacies[node]
-    if holder is not None and holder != node and holder.hex() not in own.heard_holders:
-        return ["it does not hear the holder; put both on one network, and let multicast DNS pass between them"]
-    texts = [own.lease_obstacle]
-    if has_smb and own.drive is not None:
-        texts.append(own.drive.conflict or own.drive.closed_because)
-    if holder is not None:
-        texts += _differences(own, candidacies[holder])
+def find_faults(candidacy: Candidacy, *, has_smb: bool) -> list[str]:
+    """Say why a machine is unfit, whoever holds the name. Each text ends with its remedy."""
+    texts = [candidacy.unfitness]
+    if has_smb and candidacy.drive is not None:
+        texts.append(candidacy.drive.conflict or candidacy.drive.closed_because)
+    texts += [_describe_closed(name, port) for name, port in candidacy.closed_ports.items() if name in (PAGE, SMB)]
     return list(filter(None, texts))
 
 
-def _differences(own: Candidacy, holder: Candidacy) -> Iterator[str]:
+def find_shortcomings(
+    candidacies: Mapping[NodeId, Candidacy],
+    node: NodeId,
+    users: Set[str],
+    names: Mapping[NodeId, str],
+    *,
+    has_smb: bool,
+) -> list[str]:
+    """Say what a candidate, or a holder, lacks for serving everything. A candidate that lacks nothing is a standby."""
+    own, holder = candidacies[node], find_holder(candidacies)
+    if holder is not None and holder != node and holder.hex() not in own.heard_holders:
+        return ["it does not hear the holder; put both on one network, and let multicast DNS pass between them"]
+    texts = [own.lease_obstacle, *find_faults(own, has_smb=has_smb)]
+    if holder is None:
+        return list(filter(None, texts))
+    texts += _compare_gateways(own, candidacies[holder], is_holder=node == holder)
+    missing = (_passwords_of(candidacies[holder]) & users) - _passwords_of(own)
+    if missing and serves_drive(own):
+        command = f"sudo ralnode smb send-passwords {names.get(node, 'MACHINE')}"
+        place = names.get(holder, "the holder")
+        texts.append(f"it lacks the SMB password of {join_words(sorted(missing))}; run `{command}` on {place}")
+    return list(filter(None, texts))
+
+
+def _compare_gateways(own: Candidacy, holder: Candidacy, *, is_holder: bool) -> Iterator[str]:
+    """Name the gateways that a machine lacks. One whose port is closed at the holder too keeps no machine from standing by."""
     for gateway, port in holder.ports.items():
         if own.ports.get(gateway) != port:
             yield f"its gateway {gateway} does not listen at port {port}; see [gateway.{gateway}] in its ralnode.toml"
-    if not (own.drive and holder.drive and merit_of(own).serves_drive and merit_of(holder).serves_drive):
-        return
-    if users := sorted(set(holder.drive.users) - set(own.drive.users)):
-        yield (
-            f"it lacks the SMB password of {join_words(users)}, who must sign out of the page and sign in again; "
-            "`sudo ralnode smb list` there names any other cause"
-        )
+        elif gateway in own.closed_ports and (is_holder or gateway not in holder.closed_ports):
+            yield _describe_closed(gateway, port)
+
+
+def _describe_closed(service: str, port: int) -> str:
+    remedy = ", and check that its Samba admits the network" if service == SMB else ""
+    return f"other machines get no answer at its TCP port {port} ({service}); open that port in its firewall{remedy}"

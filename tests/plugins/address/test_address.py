@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from contextlib import AsyncExitStack
+from ipaddress import ip_network
 from types import SimpleNamespace
 from urllib.parse import urlsplit
 
@@ -15,31 +16,34 @@ from pools.status_words import words_of
 from waits import free_port, until
 
 from ralnode.api import NotFoundError, PeerError, RefusedError
+from ralnode.api.problems import DISK_FILLED, Problem
 from ralnode.catch_up import gate
 from ralnode.catch_up.gate import CatchUp
 from ralnode.control.commands.registry import Origin, run
 from ralnode.dag.cid import peer_id
 from ralnode.serving import acceptor
-from ralnode_address import election, keeper, peers, sightings
+from ralnode_address import campaign, election, keeper, peers, sightings
 from ralnode_address.authority import make_authority
 from ralnode_address.extension import keeper_of
 from ralnode_address.key_files import AUTHORITY_FILE
 from ralnode_address.messages import NO_KEY
+from ralnode_address.networks import Networks
 
 pytestmark = pytest.mark.slow
 
 NAME = f"pool-{secrets.token_hex(4)}.local"
 """Parallel workers share the loopback interface, so each has its own name."""
+LOOPBACK = Networks(ip_network("127.0.0.0/8"), {"lo": ("127.0.0.1",)})
 PASSWORD = "correct horse battery"
 
 
 @pytest.fixture
 async def start(tmp_path, monkeypatch):
     """Return a function that starts a node whose page is at 127.0.0.NUMBER. All pages have the same port."""
-    monkeypatch.setattr(keeper, "lan_addresses", lambda _host: ("127.0.0.1",))
-    for name in ("POLL_SECONDS", "VACANCY_POLL_SECONDS"):
-        monkeypatch.setattr(keeper, name, 0.2)
-    monkeypatch.setattr(election, "TICK_SECONDS", 0.1)
+    monkeypatch.setattr(keeper, "find_networks", lambda *_: LOOPBACK)
+    monkeypatch.setattr(keeper, "POLL_SECONDS", 0.2)
+    monkeypatch.setattr(campaign, "TICK_SECONDS", 0.1)
+    monkeypatch.setattr(election, "PROBE_SECONDS", 0.3)
     config, port = tmp_path / "ralnode.toml", free_port()
     home = Home(tmp_path, config=config)
     async with AsyncExitStack() as stack:
@@ -60,7 +64,11 @@ async def obstacles(node):
 
 
 def holders(*nodes):
-    return [node for node in nodes if keeper_of(node).election.is_holder]
+    return [node for node in nodes if keeper_of(node).is_holder]
+
+
+def events_of(node):
+    return "\n".join(line.text for line in node.engine.events)
 
 
 async def curl(url, *options):
@@ -162,16 +170,34 @@ async def test_the_key_goes_only_to_confirmed_machines_and_only_they_hold_the_na
     await until(lambda: not any(list(each.data.path.glob("https-*")) for each in nodes))
 
 
-async def test_a_wrong_clock_yields_the_name_and_a_name_without_a_holder_raises_an_alarm(start, monkeypatch):
+async def test_a_wrong_clock_leaves_no_name_vacant_and_the_status_calls_the_holder_unfit(start, monkeypatch):
     attic, cellar = await start("attic"), await start("cellar", **{"node.page_port": "0"})
     await until(lambda: know_each_other(attic, cellar) and len(attic.engine.nodes()) == 2)
     await change(attic, "set", name=NAME)
     await until(lambda: holders(attic, cellar) == [attic] and "instead of" in keeper_of(cellar).candidacy().obstacle)
     with monkeypatch.context() as patch:
-        patch.setattr(keeper, "VACANCY_SECONDS", 0.5)
+        patch.setattr(keeper, "ALARM_SECONDS", 0.5)
         patch.setattr(attic.engine, "clock_fault", lambda _now: "The clock is wrong.")
-        await until(lambda: f"no machine answers for {NAME}" in words_of(cellar.status()))
-    await until(lambda: holders(attic) and NAME not in words_of(cellar.status()))
+        await until(lambda: f"{NAME} is on attic, which is unfit: its clock" in words_of(cellar.status()))
+        assert holders(attic)
+        with pytest.raises(RefusedError, match="its clock is wrong"):
+            await change(attic, "enable_https")
+    await until(lambda: NAME not in words_of(cellar.status()))
+
+
+async def test_a_holder_that_cannot_take_in_changes_yields_and_both_machines_log_the_reason(start, monkeypatch):
+    monkeypatch.setattr(election, "PATIENCE_SECONDS", 0.5)
+    nodes = [await start("attic"), await start("cellar", 2)]
+    await until(lambda: know_each_other(*nodes) and len(nodes[0].engine.nodes()) == 2)
+    await change(nodes[0], "set", name=NAME)
+    await until(lambda: sorted(len(keeper_of(each).candidacy().heard_holders) for each in nodes) == [0, 1])
+    full, fit = sorted(nodes, key=lambda each: not holders(each))
+    full.problems.sources.append(lambda: [Problem(DISK_FILLED)])
+    await until(lambda: holders(*nodes) == [fit])
+    assert f"because {fit.engine.me.name} serves what this machine does not: the latest changes" in events_of(full)
+    assert f"now leads to this machine, because {full.engine.me.name} no longer answers" in events_of(fit)
+    lines = {each["name"]: each for each in (await run(fit, "address_show", {}))["machines"]}
+    assert "cannot take in changes (disk full)" in str(lines[full.engine.me.name]["shortcomings"])
 
 
 async def test_a_machine_has_its_peers_changes_before_it_claims_the_name(start, monkeypatch):
@@ -201,7 +227,7 @@ async def test_changes_that_would_break_the_address_are_refused(start, monkeypat
     with pytest.raises(RefusedError, match="one of your machines"):
         await change(node, "set", name="Attic")
     with monkeypatch.context() as patch:
-        patch.setattr(keeper, "lan_addresses", lambda _host: ())
+        patch.setattr(keeper, "find_networks", lambda *_: Networks())
         with pytest.raises(RefusedError, match="not open to a LAN"):
             await change(node, "set", name=NAME)
     assert await node.api.pool_settings("address") == {}
@@ -217,10 +243,11 @@ def test_only_an_address_that_keeps_answering_without_a_members_claim_is_a_confl
     for now in (0, 6, 12):
         assert not heard.lasting_stranger(now)
         heard.note_address("10.0.0.1", now)
-        heard.note_claim(b"attic", ["10.0.0.1"], now)
+        heard.note_member_addresses(["10.0.0.1"], now)
+        heard.note_claim(b"attic", sightings.Claim(now))
         heard.note_address("10.0.0.9", now)
-        assert (heard.holders(now), heard.stranger(now)) == ([b"attic"], "10.0.0.9")
-    assert (heard.holders(21), heard.stranger(21), heard.lasting_stranger(21)) == ([], "", "10.0.0.9")
+        assert (list(heard.claims(now)), heard.stranger(now)) == ([b"attic"], "10.0.0.9")
+    assert (list(heard.claims(21)), heard.stranger(21), heard.lasting_stranger(21)) == ([], "", "10.0.0.9")
     assert not heard.lasting_stranger(33)
 
 
@@ -228,7 +255,7 @@ async def test_a_machine_that_may_lack_changes_leaves_the_name_alone_for_a_while
     attic = await start("attic")
     await run(attic, "user_add", {"name": "ann", "password": PASSWORD, "admin": True})
     monkeypatch.setattr(attic.catch_up, "seconds_in_doubt", lambda: doubt_seconds)
-    monkeypatch.setattr(keeper, "VACANCY_SECONDS", 0.0)
+    monkeypatch.setattr(keeper, "ALARM_SECONDS", 0.0)
     doubt_seconds = None
     await change(attic, "set", name=NAME)
     await until(lambda: holders(attic))

@@ -7,7 +7,9 @@ import pytest
 
 from ralnode.api import RefusedError, UsageError, lan
 from ralnode.util import kernel_routes
+from ralnode_address import networks
 from ralnode_address.lease import subnet
+from ralnode_address.networks import Networks, find_networks
 from ralnode_address.record import AddressRecord
 
 ADDRESSES = {
@@ -18,7 +20,7 @@ ADDRESSES = {
 
 
 @pytest.fixture(autouse=True)
-def _machine(monkeypatch):
+def adapters(monkeypatch):
     adapters = [
         ifaddr.Adapter(name, name, [ifaddr.IP(ip, prefix, name) for ip, prefix in ips])
         for name, ips in ADDRESSES.items()
@@ -28,6 +30,11 @@ def _machine(monkeypatch):
     monkeypatch.setattr(lan, "_flags_of", lambda _name: 0xFFFF)
     for module in (kernel_routes, subnet):
         monkeypatch.setattr(module, "gateway_routes", lambda: routes)
+    return adapters
+
+
+def add_card(adapters, name, ip):
+    adapters.append(ifaddr.Adapter(name, name, [ifaddr.IP(ip, 24, name)]))
 
 
 @pytest.mark.parametrize(
@@ -55,6 +62,21 @@ def test_the_leased_address_is_published_nowhere_but_counts_as_this_machines():
     assert lan.published_hosts("") == ["192.168.1.20", "10.9.0.1"]
     assert lan.lan_networks() == ("192.168.1.0/24",)
     assert IPv4Address("192.168.1.250") in lan.own_addresses()
+
+
+def test_the_family_is_on_the_network_of_the_pools_address_or_else_of_the_default_route(adapters, monkeypatch):
+    add_card(adapters, "cable0", "10.1.1.1")
+    assert find_networks("", "").addresses == {"eth0": ("192.168.1.20",), "cable0": ("10.1.1.1",)}
+    hosts = [find_networks("", ip).family_host for ip in ("", "192.168.1.250", "10.1.1.250", "10.5.5.5")]
+    assert hosts == ["192.168.1.20", "192.168.1.20", "10.1.1.1", "192.168.1.20"]
+    monkeypatch.setattr(networks, "has_carrier", lambda device: device != "eth0")
+    assert find_networks("", "192.168.1.250") == Networks()
+
+
+def test_the_lease_stays_on_its_card_when_a_better_one_joins_the_network(adapters):
+    add_card(adapters, "eth1", "192.168.1.21")
+    assert subnet.find_device(IPv4Address("192.168.1.251"), may_be_here=True) == "eth0"
+    assert subnet.find_device(IPv4Address("192.168.1.251"), may_be_here=True, present_device="eth1") == "eth1"
 
 
 @pytest.mark.parametrize("text", ["192.168.1.250/24", "192.168.001.250", "fd00::1", "nas", "", "192.168.1.250\n"])

@@ -33,6 +33,9 @@ class ArpLink:
         self._ip = ip.packed
         self._socket = _open(device)
         self._mac: bytes = self._socket.getsockname()[4]
+        self._router = b""
+        self.unanswered_count = 0
+        """The number of requests to the router since its last packet."""
 
     @property
     def hardware_address(self) -> str:
@@ -54,11 +57,17 @@ class ArpLink:
 
     def probe(self) -> None:
         """Ask who has the address, without changing any device's ARP cache."""
-        self._send(sender_ip=_NO_IP)
+        self._send(_NO_IP, self._ip)
 
     def announce(self) -> None:
         """Tell all devices that the address is here now."""
-        self._send(sender_ip=self._ip)
+        self._send(self._ip, self._ip)
+
+    def ask_router(self, own: IPv4Address, router: IPv4Address) -> None:
+        """Ask for the router from this machine's own address. `listen` notes the answer."""
+        self._router = router.packed
+        self.unanswered_count += 1
+        self._send(own.packed, router.packed)
 
     def listen(self, seconds: float, *, counts_probes: bool = False) -> str:
         """Wait for another device to use the address. Return its MAC address, or "" when the time has passed."""
@@ -70,13 +79,15 @@ class ArpLink:
             if len(packet) < _PACKET.size or not packet.startswith(_ETHERNET_AND_IPV4):
                 continue
             _, _, sender_mac, sender_ip, _, target_ip = _PACKET.unpack(packet)
+            if sender_ip == self._router:
+                self.unanswered_count = 0
             is_probe = sender_ip == _NO_IP and target_ip == self._ip
             if (sender_ip == self._ip or (counts_probes and is_probe)) and sender_mac not in _own_macs():
                 return str(sender_mac.hex(":"))
         return ""
 
-    def _send(self, *, sender_ip: bytes) -> None:
-        packet = _PACKET.pack(_ETHERNET_AND_IPV4, _REQUEST, self._mac, sender_ip, bytes(6), self._ip)
+    def _send(self, sender_ip: bytes, target_ip: bytes) -> None:
+        packet = _PACKET.pack(_ETHERNET_AND_IPV4, _REQUEST, self._mac, sender_ip, bytes(6), target_ip)
         self._socket.sendto(packet, (self.device, _ETH_P_ARP, 0, 0, _BROADCAST))
 
 

@@ -1,8 +1,11 @@
 """The loop of the root unit, which has the pool's IP address for as long as this machine's node holds the name.
 
 The address has a lifetime of a few seconds, which each answer of the node renews. So the kernel drops it if the node or
-this unit hangs, before another machine can win the name. Whoever meets another device with the address gives it up, and
-probes again after a random pause. A stranger therefore keeps it, and of two machines of the pool one gets it.
+this unit hangs, before another machine can win the name.
+
+A holder that meets another device with the address gives it up at once if it has been cut off from the router, and
+otherwise leaves the election some seconds to settle the matter. It then probes again after a random pause. A stranger
+therefore keeps the address, and a machine that returns from an island does not take it.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from ralnode.core.process.sd_notify import Notifier
 from ralnode.internal.system import node_requests
 from ralnode_address.lease import netlink
 from ralnode_address.lease.arp import ArpLink
-from ralnode_address.lease.subnet import find_device
+from ralnode_address.lease.subnet import find_device, find_route_to_router
 from ralnode_address.messages import LeaseAnswer, LeaseReport
 
 LIFETIME_SECONDS: Final = 7
@@ -37,6 +40,12 @@ _ANNOUNCE_ROUNDS: Final = 3
 """The holder probes and announces once in this many rounds, for devices that have missed the takeover."""
 _PAUSE_SECONDS_MAX: Final = 2.0
 _OCCUPANT_SECONDS: Final = 60.0
+_CONFLICT_SECONDS: Final = 10.0
+"""The time for which the holder keeps an address that another device has too. The election needs less than that."""
+_REPLY_SECONDS: Final = 0.2
+_UNANSWERED_MAX: Final = 2
+_CUT_OFF_SECONDS: Final = 10.0
+"""The time for which a holder still counts as cut off after its router has answered again."""
 
 
 def run(ip: IPv4Address, socket_path: Path) -> None:
@@ -74,12 +83,17 @@ class Lease:
         self._round_count = 0
         self._fault = "its unit is starting"
         self._occupant = ""
-        self._occupied_at = float("-inf")
+        self._occupied_at = self._cut_off_at = float("-inf")
+        self._conflict_since: float | None = None
 
     def report(self) -> LeaseReport:
         occupant = self._occupant if seconds_since_boot() - self._occupied_at < _OCCUPANT_SECONDS else ""
         is_leased = self._link is not None
-        return LeaseReport(str(self._ip), is_leased, self._device, self._hardware_address, self._fault, occupant)
+        hardware = (self._device, self._hardware_address)
+        return LeaseReport(str(self._ip), is_leased, *hardware, self._fault, occupant, self._is_cut_off())
+
+    def _is_cut_off(self) -> bool:
+        return seconds_since_boot() - self._cut_off_at < _CUT_OFF_SECONDS
 
     def follow(self, is_holder: bool | None) -> None:
         """Take, keep or release the address, and spend about a second. With None, a lease is left to run out."""
@@ -97,7 +111,7 @@ class Lease:
     def _follow(self, is_holder: bool | None) -> None:
         if is_holder is False or self._has_run_out():
             self.release()
-        device = find_device(self._ip, may_be_here=self._link is not None)
+        device = find_device(self._ip, may_be_here=self._link is not None, present_device=self._device)
         if device != self._device:
             self.release()
             self._device = device
@@ -127,6 +141,7 @@ class Lease:
             return
         self._occupant = ""
         self._round_count = 0
+        self._conflict_since = None
         link.announce()
         _log(f"{self._ip} is on {self._device} now.")
 
@@ -134,25 +149,54 @@ class Lease:
         if may_renew:
             self._renew()
         self._round_count += 1
+        if link.unanswered_count >= _UNANSWERED_MAX:
+            self._cut_off_at = seconds_since_boot()
         is_due = self._round_count < _ANNOUNCE_ROUNDS or self._round_count % _ANNOUNCE_ROUNDS == 0
-        if is_due:
+        route = find_route_to_router(link.device, self._ip)
+        if is_due or link.unanswered_count:
             link.probe()
-        if occupant := link.listen(_POLL_SECONDS):
-            self._give_way(occupant)
-        elif is_due and may_renew and not self._has_run_out():
+            if route:
+                link.ask_router(*route)
+            else:
+                link.unanswered_count = 0
+        occupant = link.listen(_REPLY_SECONDS)
+        # An island announces nothing. If its link returned just then, it would draw all clients from the real holder.
+        if is_due and may_renew and not (occupant or link.unanswered_count or self._has_run_out()):
             link.announce()
+        occupant = occupant or link.listen(_POLL_SECONDS - _REPLY_SECONDS)
+        if occupant:
+            self._meet(link, occupant, has_router=route is not None)
+        elif is_due:
+            self._conflict_since = None
+            self._occupant = ""
+
+    def _meet(self, link: ArpLink, occupant: str, *, has_router: bool) -> None:
+        now = seconds_since_boot()
+        if self._conflict_since is None:
+            self._conflict_since = now
+            if has_router and not self._is_cut_off():
+                link.announce()  # one defence, as RFC 5227 allows, mends the caches that the other has changed
+        if self._is_cut_off() or now - self._conflict_since >= _CONFLICT_SECONDS:
+            self._give_way(occupant)
+        else:
+            self._note_occupant(occupant)
+            self._round_count = 0  # the next rounds probe, and announce as soon as the other has gone
+            time.sleep(_POLL_SECONDS)
 
     def _renew(self) -> None:
         self._renewed_at = seconds_since_boot()
         netlink.add_address(self._device, self._ip, LIFETIME_SECONDS)
 
     def _give_way(self, occupant: str) -> None:
+        self._note_occupant(occupant)
+        self.release()
+        time.sleep(random.uniform(0, _PAUSE_SECONDS_MAX))
+
+    def _note_occupant(self, occupant: str) -> None:
         if occupant != self._occupant:
             _log(f"The device with the MAC address {occupant} has {self._ip}.")
-        self.release()
         self._occupant = occupant
         self._occupied_at = seconds_since_boot()
-        time.sleep(random.uniform(0, _PAUSE_SECONDS_MAX))
 
     def release(self) -> None:
         """Remove the address if this unit has added it."""

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from ipaddress import IPv4Address, IPv4Interface
-
-import ifaddr
+from ipaddress import IPv4Address
 
 from ralnode.api import RefusedError, UsageError
-from ralnode.api.lan import has_carrier, lan_networks, own_addresses, published_hosts
+from ralnode.api.lan import has_carrier, own_addresses
 from ralnode.util.kernel_routes import gateway_routes
+from ralnode_address.networks import lan_interfaces
 
 
 def parse_ip(text: str) -> IPv4Address:
@@ -21,17 +20,18 @@ def parse_ip(text: str) -> IPv4Address:
         ) from None
 
 
-def find_device(ip: IPv4Address, *, may_be_here: bool) -> str:
+def find_device(ip: IPv4Address, *, may_be_here: bool, present_device: str = "") -> str:
     """Return the LAN device whose subnet has the address. Raises RefusedError, whose text names the address.
 
-    `may_be_here` says that this machine may have the address already, because it is leased.
+    `may_be_here` says that this machine may have the address already, because it is leased. `present_device` is
+    kept while it has a link, although another card on the same network may be the better connection.
     """
-    interfaces = _lan_interfaces()
+    interfaces = lan_interfaces()
     matching = [(device, own) for device, own in interfaces if ip in own.network]
     if not matching:
         networks = ", ".join(dict.fromkeys(str(own.network) for _, own in interfaces)) or "none"
         raise RefusedError(f"{ip} is in no subnet of this machine's LAN ({networks})")
-    device, own = matching[0]
+    device, own = max(matching, key=lambda each: each[0] == present_device and has_carrier(present_device))
     if ip in (own.network.network_address, own.network.broadcast_address):
         raise RefusedError(f"{ip} is the network or broadcast address of {own.network}")
     if any(route.gateway == ip for route in gateway_routes()):
@@ -44,15 +44,11 @@ def find_device(ip: IPv4Address, *, may_be_here: bool) -> str:
     return device
 
 
-def _lan_interfaces() -> list[tuple[str, IPv4Interface]]:
-    """Return each fixed IPv4 address on a LAN after the name of its device, the best connection first."""
-    networks = lan_networks()
-    hosts = published_hosts("")
-    found = []
-    for adapter in ifaddr.get_adapters():
-        for own in adapter.ips:
-            if own.ip in hosts:
-                interface = IPv4Interface((own.ip, own.network_prefix))
-                found.append((adapter.name.partition(":")[0], interface))  # `eth0:1` is an alias of `eth0`
-    on_lan = [(device, own) for device, own in found if str(own.network) in networks]
-    return sorted(on_lan, key=lambda each: hosts.index(str(each[1].ip)))
+def find_route_to_router(device: str, ip: IPv4Address) -> tuple[IPv4Address, IPv4Address] | None:
+    """Return this machine's own address and the router's on the network of `ip`, or None if that has no router."""
+    for name, own in lan_interfaces():
+        if name == device and ip in own.network:
+            for route in gateway_routes():
+                if route.is_default and route.gateway in own.network:
+                    return IPv4Address(own.ip), IPv4Address(route.gateway)
+    return None

@@ -16,12 +16,11 @@ from typing import Final
 
 from ralnode.access.smb_passwords import KEYS_OWNER
 from ralnode.internal.extension import NodeAccess
-from ralnode.internal.pool_drive import Drive
+from ralnode.internal.pool_drive import SMB_PORT, Drive
 from ralnode_smb.messages import ServingParams
 from ralnode_smb.node.pool_names import write_pool_names
 from ralnode_smb.places import Places
 
-SMB_PORT: Final = 445
 _SILENCE_SECONDS_MAX: Final = 35.0
 """The time after which a silent helper counts as gone. Its shares stay open until systemd ends it, after 30 seconds."""
 _LISTENING: Final = "0A"
