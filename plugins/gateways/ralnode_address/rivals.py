@@ -16,7 +16,7 @@ from ralnode_address.trials import ask_for_trial
 
 POLL_SECONDS: Final = 10.0
 URGENT_POLL_SECONDS: Final = 2.0
-"""The interval while this node may have to give up the name or to take it."""
+"""The interval while this node may have to give up the name or to take it, and just after a change."""
 
 
 class Schedule:
@@ -24,14 +24,17 @@ class Schedule:
 
     def __init__(self) -> None:
         self._situation: object = None
-        self._begun_at = float("-inf")
+        self._begun_at = self._changed_at = float("-inf")
 
     def begin(self, now: float, situation: object, *, is_urgent: bool) -> bool:
         """Tell whether to ask now. If so, the next interval begins."""
-        interval_seconds = URGENT_POLL_SECONDS if is_urgent else POLL_SECONDS
-        if situation == self._situation and now - self._begun_at < interval_seconds:
-            return False
-        self._situation, self._begun_at = situation, now
+        if situation != self._situation:
+            self._situation, self._changed_at = situation, now
+        else:
+            is_urgent |= now - self._changed_at < POLL_SECONDS  # the peers notice the same change a moment later
+            if now - self._begun_at < (URGENT_POLL_SECONDS if is_urgent else POLL_SECONDS):
+                return False
+        self._begun_at = now
         return True
 
 

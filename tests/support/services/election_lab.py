@@ -18,7 +18,7 @@ from services.guide_lab import PATIENCE_SECONDS, boot_lab
 
 CALM_SECONDS = 35
 """A holder that wrongly yields does so within this time."""
-WALL = "for port in 445 9070 9071 9080; do sudo ip rule {} ipproto tcp sport $port blackhole; done"
+WALL = "for port in 445 9070 9071 9080; do sudo ip rule {} ipproto 6 sport $port blackhole; done"
 SMALL_DISK = """sudo mkdir -p /small /var/lib/ralnode; sudo mount -t tmpfs -o size=20G small /small
     sudo mkdir /small/low /small/up /small/work
     sudo mount -t overlay data -o lowerdir=/small/low,upperdir=/small/up,workdir=/small/work /var/lib/ralnode"""

@@ -151,7 +151,8 @@ class Lease:
         self._round_count += 1
         if link.unanswered_count >= _UNANSWERED_MAX:
             self._cut_off_at = seconds_since_boot()
-        is_due = self._round_count < _ANNOUNCE_ROUNDS or self._round_count % _ANNOUNCE_ROUNDS == 0
+        is_new = self._round_count < _ANNOUNCE_ROUNDS
+        is_due = is_new or self._round_count % _ANNOUNCE_ROUNDS == 0
         route = find_route_to_router(link.device, self._ip)
         if is_due or link.unanswered_count:
             link.probe()
@@ -160,8 +161,9 @@ class Lease:
             else:
                 link.unanswered_count = 0
         occupant = link.listen(_REPLY_SECONDS)
-        # An island announces nothing. If its link returned just then, it would draw all clients from the real holder.
-        if is_due and may_renew and not (occupant or link.unanswered_count or self._has_run_out()):
+        # An island soon stops announcing. If its link returned just then, it would draw all clients from the real holder.
+        is_heard = is_new or not link.unanswered_count
+        if is_due and is_heard and may_renew and not (occupant or self._has_run_out()):
             link.announce()
         occupant = occupant or link.listen(_POLL_SECONDS - _REPLY_SECONDS)
         if occupant:
