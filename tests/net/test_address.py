@@ -83,6 +83,18 @@ def test_the_name_and_https_outlive_their_holder(make_lan, tmp_path):
     assert "password" in house.fetch(second, f"https://{NAME}:9080/sign-in", "--cacert", str(root))
 
 
+def test_a_holder_behind_a_firewall_yields_and_then_is_no_standby(make_lan, tmp_path):
+    house = House(make_lan(4), tmp_path, 2)
+    house.ralnode("address", "set", "home")
+    walled = house.await_holder(*house.nodes.all)
+    (other,) = (node for node in house.nodes.all if node is not walled)
+    assert (
+        house.lan.wait(house.lan.spawn(walled.number, ["sh", "-c", "ip rule add ipproto 6 sport 9080 blackhole"])) == 0
+    )
+    house.await_holder(other)
+    assert "is no standby: other machines get no answer at its TCP port 9080" in house.ralnode("address")
+
+
 class Lease:
     """The root unit of one machine, without systemd."""
 

@@ -10,7 +10,7 @@ from ralnode.internal.pool_drive import Drive
 
 PAGE: Final = "the page"
 SMB: Final = "SMB"
-"""The names of two services in a trial. A gateway has its own name."""
+"""The names of two services. A gateway has its own name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,16 +89,16 @@ class Candidacy:
 
 @dataclass(frozen=True, slots=True)
 class TrialParams:
-    """The services that a neighbour should try: the asker's address on the family's network, and their ports by name."""
+    """The services that a neighbour should try: the asker's address on the family's network, and their ports."""
 
     host: str
-    ports: Mapping[str, int]
+    ports: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class TrialAnswer:
-    closed: tuple[str, ...]
-    """The names of the services that gave no answer."""
+    closed: tuple[int, ...]
+    """The ports that gave no answer."""
 
 
 @dataclass(frozen=True, slots=True)

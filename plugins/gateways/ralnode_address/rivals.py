@@ -65,7 +65,8 @@ class Rivals:
             return
         answers = {peer: each for peer, each in self.peers().items() if each is not None}
         neighbours = [peer for peer, each in answers.items() if holders & holders_known_to(peer, each)]
-        params = TrialParams(host, ports)
+        params = TrialParams(host, tuple(ports.values()))
         if self._trials.begin(seconds_since_boot(), (params, frozenset(neighbours)), is_urgent=is_urgent):
             random.shuffle(neighbours)
-            self.closed_ports = await ask_for_trial(self._node, neighbours, params)
+            closed = await ask_for_trial(self._node, neighbours, params)
+            self.closed_ports = {name: port for name, port in ports.items() if port in closed}

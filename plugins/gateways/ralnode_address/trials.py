@@ -7,16 +7,17 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import asdict
 from typing import Final
 
 from ralnode.api import NodeId, RalnodeError, RefusedError
 from ralnode.control.access import ControlAccess
+from ralnode.internal.pool_drive import SMB_PORT
 from ralnode.protocol.jsonable import from_jsonable
 from ralnode.text.peer_text import is_ip
-from ralnode_address.messages import SMB, TrialAnswer, TrialParams
+from ralnode_address.messages import TrialAnswer, TrialParams
 from ralnode_address.networks import Networks
 from ralnode_address.peers import send
 
@@ -29,19 +30,19 @@ _NEGOTIATE: Final = struct.pack("<4sH58x2H32x3H", _SMB2, 64, 36, 3, 0x202, 0x210
 """An SMB2 NEGOTIATE: a header of 64 bytes, and a request of 36 that offers three dialects. Any answer will do."""
 
 
-async def ask_for_trial(node: ControlAccess, neighbours: Sequence[NodeId], params: TrialParams) -> dict[str, int]:
-    """Return the services that two tries in a row found closed. The second comes from another neighbour if there is one."""
-    closed: set[str] | None = None
+async def ask_for_trial(node: ControlAccess, neighbours: Sequence[NodeId], params: TrialParams) -> set[int]:
+    """Return the ports that two tries in a row found closed. The second comes from another neighbour if there is one."""
+    closed: set[int] | None = None
     for neighbour in 2 * list(neighbours[:_NEIGHBOURS_MAX]):
         with suppress(RalnodeError):
             reply = await send(node, neighbour, "address_trial", asdict(params), 2 * _TRY_SECONDS)
             found = set(from_jsonable(TrialAnswer, reply).closed)
             if closed is not None:
-                return {name: port for name, port in params.ports.items() if name in closed & found}
+                return closed & found
             if not found:
                 break
             closed = found
-    return {}
+    return set()
 
 
 async def carry_out(params: TrialParams, networks: Networks) -> TrialAnswer:
@@ -49,20 +50,20 @@ async def carry_out(params: TrialParams, networks: Networks) -> TrialAnswer:
     is_own = any(params.host in hosts for hosts in networks.addresses.values())
     if not is_ip(params.host) or is_own or not networks.is_family(params.host):
         raise RefusedError("that address is no neighbour of this machine")
-    ports: Mapping[str, int] = params.ports
-    if len(ports) > _PORTS_MAX or not all(0 < port < 2**16 for port in ports.values()):
+    ports = params.ports
+    if len(ports) > _PORTS_MAX or not all(0 < port < 2**16 for port in ports):
         raise RefusedError(f"a trial takes up to {_PORTS_MAX} TCP ports")
-    results = await asyncio.gather(*(_answers(params.host, port, is_smb=name == SMB) for name, port in ports.items()))
-    return TrialAnswer(tuple(name for name, has_answered in zip(ports, results, strict=True) if not has_answered))
+    results = await asyncio.gather(*(_answers(params.host, port) for port in ports))
+    return TrialAnswer(tuple(port for port, has_answered in zip(ports, results, strict=True) if not has_answered))
 
 
-async def _answers(host: str, port: int, *, is_smb: bool) -> bool:
+async def _answers(host: str, port: int) -> bool:
     """Connect to a service. Samba must also speak, since it may be frozen or refuse the client while its node is well."""
     try:
         async with asyncio.timeout(_TRY_SECONDS):
             reader, writer = await asyncio.open_connection(host, port)
             with closing(writer):
-                if not is_smb:
+                if port != SMB_PORT:
                     return True
                 writer.write(len(_NEGOTIATE).to_bytes(4) + _NEGOTIATE)
                 return (await reader.readexactly(8)).endswith(_SMB2)

@@ -1,7 +1,7 @@
 """A neighbour tries a machine's ports as a client would. tests/net/test_address.py has a real network."""
 
 import asyncio
-from contextlib import AsyncExitStack, closing
+from contextlib import closing
 from ipaddress import ip_network
 
 import pytest
@@ -9,19 +9,19 @@ from waits import free_port
 
 from ralnode.api import RefusedError, UnavailableError
 from ralnode_address import trials
-from ralnode_address.messages import PAGE, SMB, TrialParams
+from ralnode_address.messages import TrialParams
 from ralnode_address.networks import Networks
 
 NEIGHBOUR = Networks(ip_network("127.0.0.0/24"), {"lo": ("127.0.0.2",)})
-PORTS = {PAGE: 9080, SMB: 445}
+PAGE, SMB = PORTS = (9080, 445)
 
 
 @pytest.mark.parametrize(
-    ("reply", "closed"),
-    [(b"\0\0\0\x40\xfeSMB", ("s3",)), (b"\x83\0\0\x01\x81", (SMB, "s3")), (None, (SMB, "s3"))],
+    ("reply", "is_closed"),
+    [(b"\0\0\0\x40\xfeSMB", False), (b"\x83\0\0\x01\x81", True), (None, True)],
     ids=["samba answers", "samba denies the host", "samba is frozen"],
 )
-async def test_a_port_must_accept_and_samba_must_also_answer(reply, closed, monkeypatch):
+async def test_a_port_must_accept_and_samba_must_also_answer(reply, is_closed, monkeypatch):
     async def serve(reader, writer):
         with closing(writer):
             if await reader.read(4) and reply:
@@ -31,21 +31,24 @@ async def test_a_port_must_accept_and_samba_must_also_answer(reply, closed, monk
 
     if reply is None:
         monkeypatch.setattr(trials, "_TRY_SECONDS", 1.0)
-    async with AsyncExitStack() as stack:
-        server = await stack.enter_async_context(await asyncio.start_server(serve, "127.0.0.1"))
-        port = server.sockets[0].getsockname()[1]
-        answer = await trials.carry_out(TrialParams("127.0.0.1", {PAGE: port, SMB: port, "s3": free_port()}), NEIGHBOUR)
-    assert answer.closed == closed
+    async with (
+        await asyncio.start_server(serve, "127.0.0.1") as page,
+        await asyncio.start_server(serve, "127.0.0.1") as samba,
+    ):
+        ports = (page.sockets[0].getsockname()[1], samba.sockets[0].getsockname()[1], free_port())
+        monkeypatch.setattr(trials, "SMB_PORT", ports[1])
+        answer = await trials.carry_out(TrialParams("127.0.0.1", ports), NEIGHBOUR)
+    assert answer.closed == (ports[1:] if is_closed else ports[2:])
 
 
 @pytest.mark.parametrize(
     "params",
     [
-        TrialParams("127.0.0.2", {}),
-        TrialParams("127.0.1.1", {}),
-        TrialParams("localhost", {}),
-        TrialParams("127.0.0.1", {PAGE: 2**16}),
-        TrialParams("127.0.0.1", dict.fromkeys("abcdefghi", 0)),
+        TrialParams("127.0.0.2", ()),
+        TrialParams("127.0.1.1", ()),
+        TrialParams("localhost", ()),
+        TrialParams("127.0.0.1", (2**16,)),
+        TrialParams("127.0.0.1", (free_port(),) * 9),
     ],
 )
 async def test_a_machine_tries_only_a_few_ports_of_another_on_its_own_network(params):
@@ -56,12 +59,12 @@ async def test_a_machine_tries_only_a_few_ports_of_another_on_its_own_network(pa
 @pytest.mark.parametrize(
     ("replies", "closed"),
     [
-        ([[SMB], [SMB, PAGE]], {SMB: 445}),
-        ([[SMB], []], {}),
-        ([[]], {}),
-        ([None, [PAGE], None, [PAGE]], {PAGE: 9080}),
-        ([None] * 4, {}),
-        ([[SMB], None, None, None], {}),
+        ([[SMB], [SMB, PAGE]], {SMB}),
+        ([[SMB], []], set()),
+        ([[]], set()),
+        ([None, [PAGE], None, [PAGE]], {PAGE}),
+        ([None] * 4, set()),
+        ([[SMB], None, None, None], set()),
     ],
 )
 async def test_a_port_is_closed_only_if_two_tries_say_so(replies, closed, monkeypatch):
