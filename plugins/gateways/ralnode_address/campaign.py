@@ -136,7 +136,7 @@ class Campaign:
                 responder.ask()
             return
         await responder.publish(offer.floating, self.election.standing or ())
-        if tick % _ANNOUNCE_TICKS == 0:
+        if tick % _ANNOUNCE_TICKS == 0 or self._candidacy().lease.occupant:  # the occupant may be another holder
             responder.announce()
         if tick % (2 * _ANNOUNCE_TICKS) == 0:
             responder.ask()  # a stranger speaks only when it is asked

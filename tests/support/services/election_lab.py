@@ -107,8 +107,10 @@ def direct_cable(pool, holder):
         pool.switch(f"ip link set to-{holder} {cut}")
         check_takeover(pool, holder, f"{fault} beside a direct cable", began)
         successor = pool.wait_for_holder(others(holder))
+        session = Session(pool)
         pool.switch(f"ip link set to-{holder} {mend}")
         assert pool.wait_until_all_stand_by() == successor
+        session.check_unbroken()
         holder = successor
     pool.switch("for number in 1 2 3; do ip link delete cable$number; done; ip link delete cable")
 

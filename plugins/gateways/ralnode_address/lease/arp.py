@@ -33,7 +33,8 @@ class ArpLink:
         self._ip = ip.packed
         self._socket = _open(device)
         self._mac: bytes = self._socket.getsockname()[4]
-        self._router = b""
+        self.route: tuple[IPv4Address, IPv4Address] | None = None
+        """This machine's own address and the router's. If they are set, each probe also asks for the router."""
         self.unanswered_count = 0
         """The number of requests to the router since its last packet."""
 
@@ -56,18 +57,16 @@ class ArpLink:
         return ""
 
     def probe(self) -> None:
-        """Ask who has the address, without changing any device's ARP cache."""
+        """Ask who has the address, without changing any device's entry for it."""
         self._send(_NO_IP, self._ip)
+        self.unanswered_count = self.unanswered_count + 1 if self.route else 0
+        if self.route:
+            own, router = self.route
+            self._send(own.packed, router.packed)
 
     def announce(self) -> None:
         """Tell all devices that the address is here now."""
         self._send(self._ip, self._ip)
-
-    def ask_router(self, own: IPv4Address, router: IPv4Address) -> None:
-        """Ask for the router from this machine's own address. `listen` notes the answer."""
-        self._router = router.packed
-        self.unanswered_count += 1
-        self._send(own.packed, router.packed)
 
     def listen(self, seconds: float, *, counts_probes: bool = False) -> str:
         """Wait for another device to use the address. Return its MAC address, or "" when the time has passed."""
@@ -79,12 +78,18 @@ class ArpLink:
             if len(packet) < _PACKET.size or not packet.startswith(_ETHERNET_AND_IPV4):
                 continue
             _, _, sender_mac, sender_ip, _, target_ip = _PACKET.unpack(packet)
-            if sender_ip == self._router:
+            if self.route and sender_ip == self.route[1].packed:
                 self.unanswered_count = 0
             is_probe = sender_ip == _NO_IP and target_ip == self._ip
             if (sender_ip == self._ip or (counts_probes and is_probe)) and sender_mac not in _own_macs():
                 return str(sender_mac.hex(":"))
         return ""
+
+    def drain(self, seconds: float) -> None:
+        """Read packets for the whole time, so that the router's answer does not wait behind another device's."""
+        deadline = time.monotonic() + seconds
+        while self.listen(deadline - time.monotonic()):
+            pass
 
     def _send(self, sender_ip: bytes, target_ip: bytes) -> None:
         packet = _PACKET.pack(_ETHERNET_AND_IPV4, _REQUEST, self._mac, sender_ip, bytes(6), target_ip)

@@ -129,6 +129,7 @@ class Lease:
         link = ArpLink(self._device, self._ip)
         self._hardware_address = link.hardware_address
         try:
+            link.route = find_route_to_router(self._device, self._ip)
             occupant = link.find_occupant()
             if not occupant:
                 self._renew()
@@ -151,39 +152,33 @@ class Lease:
         self._round_count += 1
         if link.unanswered_count >= _UNANSWERED_MAX:
             self._cut_off_at = seconds_since_boot()
-        is_new = self._round_count < _ANNOUNCE_ROUNDS
-        is_due = is_new or self._round_count % _ANNOUNCE_ROUNDS == 0
-        route = find_route_to_router(link.device, self._ip)
+        is_due = self._round_count < _ANNOUNCE_ROUNDS or self._round_count % _ANNOUNCE_ROUNDS == 0
         if is_due or link.unanswered_count:
+            link.route = find_route_to_router(link.device, self._ip)
             link.probe()
-            if route:
-                link.ask_router(*route)
-            else:
-                link.unanswered_count = 0
         occupant = link.listen(_REPLY_SECONDS)
-        # An island soon stops announcing. If its link returned just then, it would draw all clients from the real holder.
-        is_heard = is_new or not link.unanswered_count
-        if is_due and is_heard and may_renew and not (occupant or self._has_run_out()):
+        # An island announces nothing. If its link returned just then, it would draw all clients from the real holder.
+        if is_due and may_renew and not (occupant or link.unanswered_count or self._has_run_out()):
             link.announce()
         occupant = occupant or link.listen(_POLL_SECONDS - _REPLY_SECONDS)
         if occupant:
-            self._meet(link, occupant, has_router=route is not None)
+            self._meet(link, occupant)
         elif is_due:
             self._conflict_since = None
             self._occupant = ""
 
-    def _meet(self, link: ArpLink, occupant: str, *, has_router: bool) -> None:
+    def _meet(self, link: ArpLink, occupant: str) -> None:
         now = seconds_since_boot()
         if self._conflict_since is None:
             self._conflict_since = now
-            if has_router and not self._is_cut_off():
+            if link.route and not self._is_cut_off():
                 link.announce()  # one defence, as RFC 5227 allows, mends the caches that the other has changed
         if self._is_cut_off() or now - self._conflict_since >= _CONFLICT_SECONDS:
             self._give_way(occupant)
         else:
             self._note_occupant(occupant)
             self._round_count = 0  # the next rounds probe, and announce as soon as the other has gone
-            time.sleep(_POLL_SECONDS)
+            link.drain(_POLL_SECONDS)
 
     def _renew(self) -> None:
         self._renewed_at = seconds_since_boot()
