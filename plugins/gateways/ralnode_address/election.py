@@ -190,4 +190,6 @@ class Election:
         if view.asked_at - self._outdone_since < patience_seconds:  # only an answer from after the wait counts
             return ""
         name = view.names.get(successor.node, "another machine")
-        return f"{name} serves what this machine does not: {successor.advantage}"
+        reason = f"{name} serves what this machine does not: {successor.advantage}"
+        faults = standbys.find_faults(view.own, has_smb=False)
+        return f"{reason}; {faults[0]}" if faults else reason

@@ -17,8 +17,7 @@ _RANK_MAX: Final = 4
 """The limit on the rank among equal candidates. Those that reach it may claim together, which the election settles."""
 _INFERIOR_RANK: Final = 7
 """The rank that is added if another candidate serves more. It outlasts that candidate's longest wait for changes."""
-_DRIVE: Final = "the SMB shares"
-_ESSENTIALS: Final = ("the files", _DRIVE, "the IP address", "the latest changes", "the page")
+_ESSENTIALS: Final = ("the files", "the SMB shares", "the IP address", "the latest changes", "the page")
 """What a holder should serve, the most important first."""
 
 
@@ -106,7 +105,8 @@ def find_better(
     for peer in sorted(merits, key=lambda each: merits[each].order, reverse=True):
         essentials, extras = merits[peer]
         if essentials > own_merit.essentials:
-            return Successor(peer, join_words(sorted(essentials - own_merit.essentials)), has_more_essentials=True)
+            gained = essentials - own_merit.essentials
+            return Successor(peer, min(gained, key=_ESSENTIALS.index), has_more_essentials=True)
         if essentials == own_merit.essentials and extras > own_merit.extras:
             return Successor(peer, join_words(sorted(extras - own_merit.extras)), has_more_essentials=False)
     return None

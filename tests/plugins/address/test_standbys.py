@@ -82,8 +82,8 @@ def test_a_standby_needs_neither_a_removed_user_nor_a_gateway_that_is_closed_at_
         (FULL, FULL, None),
         (FULL, WALLED, None),
         (FULL, CLOSED, None),
-        (WALLED, replace(CLOSED, unfitness="its disk is full"), "the IP address, the files and the page"),
-        (replace(READY, has_failed_disk=True), CLOSED, "the IP address, the files, the latest changes and the page"),
+        (WALLED, replace(CLOSED, unfitness="its disk is full"), "the files"),
+        (replace(READY, has_failed_disk=True), CLOSED, "the files"),
         (replace(READY, closed_ports={"s3": 9070}), READY, "the gateways"),
     ],
 )

@@ -130,11 +130,11 @@ def island(pool, holder):
         visit(machine, holder)
     passed("a standby returns from its island, and a session at the address does not notice")
     standby, third = others(holder)
-    pool.switch(f"ip link set to-{third} down; ip link set to-{holder} nomaster")
+    pool.switch(f"ip link set to-{third} down; ip link set to-{holder} nomaster arp off")  # or the router answers
     pool.wait_for_holder([standby])
     wait_for(lambda: has_note(pool))
     session = Session(pool)
-    pool.switch(f"ip link set to-{holder} master 192.168.1")
+    pool.switch(f"ip link set to-{holder} master 192.168.1 arp on")
     wait_for(lambda: "holds it too" in events(pool, holder), explain=pool.explain)
     pool.switch(f"ip link set to-{third} up")
     assert pool.wait_until_all_stand_by() == standby

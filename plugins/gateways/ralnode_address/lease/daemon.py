@@ -3,9 +3,9 @@
 The address has a lifetime of a few seconds, which each answer of the node renews. So the kernel drops it if the node or
 this unit hangs, before another machine can win the name.
 
-A holder that meets another device with the address gives it up at once if it has been cut off from the router, and
-otherwise leaves the election some seconds to settle the matter. It then probes again after a random pause. A stranger
-therefore keeps the address, and a machine that returns from an island does not take it.
+A holder that meets another device with the address falls silent, and leaves the election some seconds to settle the
+matter. It then gives the address up, and probes again after a random pause. A stranger therefore keeps the address, and
+a machine that returns from an island draws no client to itself.
 """
 
 from __future__ import annotations
@@ -42,7 +42,8 @@ _PAUSE_SECONDS_MAX: Final = 2.0
 _OCCUPANT_SECONDS: Final = 60.0
 _CONFLICT_SECONDS: Final = 10.0
 """The time for which the holder keeps an address that another device has too. The election needs less than that."""
-_REPLY_SECONDS: Final = 0.2
+_REPLY_SECONDS: Final = 0.05
+"""The time from a probe to its announcement. An island whose link returned in between would draw all clients."""
 _UNANSWERED_MAX: Final = 2
 _CUT_OFF_SECONDS: Final = 10.0
 """The time for which a holder still counts as cut off after its router has answered again."""
@@ -89,11 +90,9 @@ class Lease:
     def report(self) -> LeaseReport:
         occupant = self._occupant if seconds_since_boot() - self._occupied_at < _OCCUPANT_SECONDS else ""
         is_leased = self._link is not None
+        is_cut_off = seconds_since_boot() - self._cut_off_at < _CUT_OFF_SECONDS
         hardware = (self._device, self._hardware_address)
-        return LeaseReport(str(self._ip), is_leased, *hardware, self._fault, occupant, self._is_cut_off())
-
-    def _is_cut_off(self) -> bool:
-        return seconds_since_boot() - self._cut_off_at < _CUT_OFF_SECONDS
+        return LeaseReport(str(self._ip), is_leased, *hardware, self._fault, occupant, is_cut_off)
 
     def follow(self, is_holder: bool | None) -> None:
         """Take, keep or release the address, and spend about a second. With None, a lease is left to run out."""
@@ -157,8 +156,7 @@ class Lease:
             link.route = find_route_to_router(link.device, self._ip)
             link.probe()
         occupant = link.listen(_REPLY_SECONDS)
-        # An island announces nothing. If its link returned just then, it would draw all clients from the real holder.
-        if is_due and may_renew and not (occupant or link.unanswered_count or self._has_run_out()):
+        if is_due and may_renew and not (occupant or self._has_run_out()):
             link.announce()
         occupant = occupant or link.listen(_POLL_SECONDS - _REPLY_SECONDS)
         if occupant:
@@ -171,9 +169,7 @@ class Lease:
         now = seconds_since_boot()
         if self._conflict_since is None:
             self._conflict_since = now
-            if link.route and not self._is_cut_off():
-                link.announce()  # one defence, as RFC 5227 allows, mends the caches that the other has changed
-        if self._is_cut_off() or now - self._conflict_since >= _CONFLICT_SECONDS:
+        if now - self._conflict_since >= _CONFLICT_SECONDS:
             self._give_way(occupant)
         else:
             self._note_occupant(occupant)
