@@ -159,7 +159,7 @@ def full_standby(pool, holder):
     session = Session(pool)
     fill_disk(pool, standby, holder)
     pool.wait_for_words(holder, ADDRESS, f"{standby} is no standby: it cannot take in changes")
-    pool.run(holder, "sudo ralnode user remove guest --yes")
+    pool.run(holder, "sudo ralnode user remove guest")
     time.sleep(CALM_SECONDS)
     session.check_unbroken()
     passed("a standby with a full disk is no standby, and a removed user moves nothing")
@@ -172,7 +172,7 @@ def full_holder(pool, holder):
     pool.wait_until_all_stand_by()
     began = time.monotonic()
     fill_disk(pool, holder, writer)
-    pool.run(writer, "sudo ralnode user remove lodger --yes")
+    pool.run(writer, "sudo ralnode user remove lodger")
     check_takeover(pool, holder, "a full disk", began)
     request = f"curl -s -o /dev/null -w '%{{http_code}}' -u 'lodger:{PASSWORD}' http://{IP}:9071/family/note"
     assert pool.run("desktop", request) == "401"
