@@ -2,6 +2,7 @@
 
 import itertools
 from contextlib import closing
+from functools import partial
 
 import pytest
 from names.name_tables import Tables, content
@@ -9,6 +10,7 @@ from names.name_tables import Tables, content
 from ralnode.api import Facts
 from ralnode.namespace.model.mount_marks import UNFINISHED, Mark
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, encode_facts
+from ralnode.namespace.retention.mount_history import MountHistory
 
 FILM = "videos/film"
 LABELS = {content(label).root: label for label in ("old", "other", "start", "fragment", "whole", "begun")}
@@ -121,20 +123,64 @@ def test_a_deletion_counts_after_it_has_left_the_trash_but_other_expiries_do_not
     assert films(successor) == [COPY if is_deleted else (FILM, "fragment")]
 
 
-def test_neither_other_attributes_nor_equal_content_make_a_conflict_copy(pool):
-    former, successor, third = pool.nodes
+@pytest.mark.parametrize("first", [0, 1])
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_other_attributes_make_no_conflict_copy_unless_the_file_is_then_deleted(pool, first, is_deleted):
+    former, successor, _ = pool.nodes
     former.put(FILM, content("old"))
     pool.meet()
     store_open(former, "fragment")
+    pool.now += 1000
     successor.put(FILM, content("old"), encode_facts(Facts(mode=0o600)), may_amend=True)
-    former.pull(successor)
-    third.put(FILM, content("fragment"))
+    if is_deleted:
+        successor.delete(FILM)
+    pool.nodes[first].pull(pool.nodes[1 - first])
     pool.meet()
-    assert films(successor) == [(FILM, "fragment")]
+    assert films(successor) == [COPY if is_deleted else (FILM, "fragment")]
 
 
-def test_one_of_two_unfinished_versions_keeps_the_name(pool):
+def test_equal_content_makes_no_conflict_copy(pool):
+    store_open(pool.nodes[0], "fragment")
+    pool.nodes[1].put(FILM, content("fragment"))
+    pool.meet()
+    assert films(pool.nodes[1]) == [(FILM, "fragment")]
+
+
+@pytest.mark.parametrize("first", [0, 1])
+@pytest.mark.parametrize("expiring", [(0,), (1,), (0, 1)])
+@pytest.mark.parametrize("has_old", [False, True])
+def test_a_file_that_stays_open_keeps_its_name_while_a_peer_is_away_for_days(pool, first, expiring, has_old):
+    writer, history = pool.nodes[0], MountHistory()
+    if has_old:
+        writer.put(FILM, content("old"))
+    pool.now += HOUR_MS + 60_000
+    facts = encode_facts(Facts(meta={**Mark(pool.now + 1, 1).as_meta(), UNFINISHED: ""}))
+
+    def commit(batch, label):
+        replaced = batch.table.shown_at(FILM)
+        batch.put(FILM, content(label), facts, is_separate=True, may_thin=False)
+        history.note_written(batch, FILM, replaced, is_open=label != "start")
+
+    for label in ("start", "begun", "other", "fragment"):
+        pool.now += 30_000
+        writer.change(partial(commit, label=label))
+        writer.release([row for row in writer.rows().values() if row.is_held])
+        if label == "begun":
+            pool.meet()
+    pool.now += 2 * DAY_MS
+    for number in expiring:
+        pool.nodes[number].expire(pool.now)
+    pool.nodes[first].pull(pool.nodes[1 - first])
+    pool.meet()
+    assert films(writer) == [(FILM, "fragment")]
+
+
+@pytest.mark.parametrize("has_saved", [False, True])
+def test_one_of_two_unfinished_versions_keeps_the_name(pool, has_saved):
     former, successor, _ = pool.nodes
+    if has_saved:
+        former.put(FILM, content("start"))
+        successor.put(FILM, content("whole"))
     store_open(former, "fragment")
     store_open(successor, "begun")
     pool.meet()

@@ -212,7 +212,7 @@ class _Merge:
 
     def _merge_row(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[Writer, int]]) -> None:
         if self._is_known(theirs.id):
-            self._unfinished.take(theirs, mine)
+            self._unfinished.take(mine, theirs)
             if mine is None:
                 return  # this node has dropped the row
         self._add_wins.take(mine, theirs)

@@ -186,7 +186,7 @@ def wrong_clock(pool, holder):
     shutil.copy(fake["LD_PRELOAD"], f"/proc/{pid_of(pool, slow)}/root/usr/lib/faketime.so")
     settings = " ".join(f"{name}={value}" for name, value in (fake | {"LD_PRELOAD": "/usr/lib/faketime.so"}).items())
     folder = "/etc/systemd/system/ralnode.service.d"
-    pool.run(slow, f"echo -1h | sudo tee /etc/clock; sudo mkdir -p {folder}")
+    pool.run(slow, f"echo +1h | sudo tee /etc/clock; sudo mkdir -p {folder}")
     pool.run(slow, f"printf '[Service]\\nEnvironment={settings}\\n' | sudo tee {folder}/clock.conf")
     pool.run(slow, "sudo systemctl daemon-reload")
     pool.on_all("sudo systemctl start ralnode", (holder, slow))
