@@ -5,14 +5,13 @@ tests/system/systemd-test runs this file, which needs what guide_lab.py needs. A
 
 import json
 import re
-import sys
 import time
 from pathlib import Path
 
 from waits import wait_for
 
-from services.drive_pool import INSTALL_SAMBA, IP, PASSWORD, POOL, SET_ADDRESS, DrivePool, passed
-from services.guide_lab import MACHINES, PATIENCE_SECONDS, boot_lab
+from services.drive_pool import INSTALL_SAMBA, IP, PASSWORD, POOL, SET_ADDRESS, passed, run_trials
+from services.guide_lab import MACHINES, PATIENCE_SECONDS
 
 TAKEOVER_SECONDS_MAX = 30
 STATUS = "sudo ralnode status"
@@ -316,15 +315,5 @@ TRIALS = (
 )
 
 
-def main():
-    trials = {trial.__name__: trial for trial in TRIALS}
-    chosen = [trials[name] for name in sys.argv[1:] or trials]
-    with boot_lab((*POOL, "cellar", "desktop")) as lab:
-        pool = DrivePool(lab)
-        set_up(pool)
-        for trial in chosen:
-            trial(pool, pool.wait_until_all_stand_by())
-
-
 if __name__ == "__main__":
-    main()
+    run_trials(set_up, TRIALS, ("cellar", "desktop"))

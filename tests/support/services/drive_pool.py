@@ -1,13 +1,14 @@
-"""Three machines with a real systemd and Samba that serve one IP address, and a desktop. drive_lab.py and cifs_lab.py use it."""
+"""Three machines with a real systemd and Samba that serve one IP address, and a desktop."""
 
 import json
 import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 from waits import wait_for
 
-from services.guide_lab import PATIENCE_SECONDS
+from services.guide_lab import PATIENCE_SECONDS, boot_lab
 
 POOL = ("nas", "attic", "garage")
 IP = "192.168.1.250"
@@ -109,3 +110,14 @@ class DrivePool:
     def seconds_until(self, condition, began):
         wait_for(condition, PATIENCE_SECONDS, explain=self.explain, pause_seconds=0.2)
         return time.monotonic() - began
+
+
+def run_trials(set_up, trials, further_machines=("desktop",)):
+    """Boot a lab, and run the trials that the command line names, or all of them. Each begins with a holder and standbys."""
+    by_name = {trial.__name__: trial for trial in trials}
+    chosen = [by_name[name] for name in sys.argv[1:] or by_name]
+    with boot_lab((*POOL, *further_machines)) as lab:
+        pool = DrivePool(lab)
+        set_up(pool)
+        for trial in chosen:
+            trial(pool, pool.wait_until_all_stand_by())

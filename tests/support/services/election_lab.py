@@ -5,7 +5,6 @@ tests/system/systemd-test runs this file, which needs what guide_lab.py needs, a
 
 import re
 import shutil
-import sys
 import time
 from pathlib import Path
 
@@ -13,8 +12,8 @@ from harness.fake_time import clock_in
 from waits import wait_for
 
 from services.drive_lab import ADDRESS, STATUS, check_takeover, has_note, smb
-from services.drive_pool import IP, PASSWORD, POOL, SET_ADDRESS, DrivePool, passed
-from services.guide_lab import PATIENCE_SECONDS, boot_lab
+from services.drive_pool import IP, PASSWORD, POOL, SET_ADDRESS, passed, run_trials
+from services.guide_lab import PATIENCE_SECONDS
 
 CALM_SECONDS = 35
 """A holder that wrongly yields does so within this time."""
@@ -202,15 +201,5 @@ def wrong_clock(pool, holder):
 TRIALS = (firewall, frozen_samba, direct_cable, island, full_standby, full_holder, wrong_clock)
 
 
-def main():
-    trials = {trial.__name__: trial for trial in TRIALS}
-    chosen = [trials[name] for name in sys.argv[1:] or trials]
-    with boot_lab((*POOL, "desktop")) as lab:
-        pool = DrivePool(lab)
-        set_up(pool)
-        for trial in chosen:
-            trial(pool, pool.wait_until_all_stand_by())
-
-
 if __name__ == "__main__":
-    main()
+    run_trials(set_up, TRIALS)

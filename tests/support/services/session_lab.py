@@ -4,13 +4,12 @@ tests/system/systemd-test runs this file in its part `drive`. Arguments name the
 """
 
 import re
-import sys
 import time
 
 from waits import wait_for
 
-from services.drive_pool import IP, PASSWORD, POOL, SET_ADDRESS, DrivePool, passed
-from services.guide_lab import MACHINES, PATIENCE_SECONDS, boot_lab
+from services.drive_pool import IP, PASSWORD, POOL, SET_ADDRESS, passed, run_trials
+from services.guide_lab import MACHINES, PATIENCE_SECONDS
 
 WHOLE_BYTES = 900_000
 PART_BYTES = 9 << 20
@@ -184,15 +183,5 @@ TRIALS = (
 )
 
 
-def main():
-    trials = {trial.__name__: trial for trial in TRIALS}
-    chosen = [trials[name] for name in sys.argv[1:] or trials]
-    with boot_lab((*POOL, "desktop")) as lab:
-        pool = DrivePool(lab)
-        set_up(pool)
-        for trial in chosen:
-            trial(pool, pool.wait_until_all_stand_by())
-
-
 if __name__ == "__main__":
-    main()
+    run_trials(set_up, TRIALS)
