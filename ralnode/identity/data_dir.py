@@ -126,7 +126,7 @@ class DataDir:
         check_sqlite_version()
         refuse_if_locked(self.path)
         try:
-            self._held.enter_context(keeping_owner(self.path))
+            self._held.enter_context(keeping_owner(self.path, has_node=(self.path / KEY_FILE).exists()))
             self._check_format()
             self._acquire()
             refuse_if_moved(self.path)

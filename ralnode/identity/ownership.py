@@ -12,8 +12,9 @@ from ralnode.api import RefusedError
 
 
 @contextmanager
-def keeping_owner(folder: Path) -> Iterator[None]:
-    """Give root's files in a folder to the folder's owner afterwards, also those that an earlier command has left.
+def keeping_owner(folder: Path, *, has_node: bool) -> Iterator[None]:
+    """Give root's new files in a folder to the folder's owner afterwards. If it `has_node`, that includes those which an
+    earlier command has left. Any other folder may have been named by mistake.
 
     Raises RefusedError at once if the owner may have planted a link, through which root would write elsewhere.
     """
@@ -21,7 +22,10 @@ def keeping_owner(folder: Path) -> Iterator[None]:
     if owner is None or owner.st_uid == 0:
         yield
         return
+    spared = set()
     for path, _, found in _entries(folder):
+        if not has_node:
+            spared.add(path)
         if _is_planted(found, owner.st_uid):
             raise RefusedError(
                 f"{path} is a link, which root does not follow in another user's folder. Nothing was changed. "
@@ -30,9 +34,9 @@ def keeping_owner(folder: Path) -> Iterator[None]:
     try:
         yield
     finally:
-        for _, held, found in _entries(folder):
+        for path, held, found in _entries(folder):
             is_own_file = stat.S_ISREG(found.st_mode) and found.st_nlink == 1
-            if found.st_uid == 0 and (is_own_file or stat.S_ISDIR(found.st_mode)):
+            if found.st_uid == 0 and path not in spared and (is_own_file or stat.S_ISDIR(found.st_mode)):
                 with suppress(OSError):  # the disk has failed, which the node reports
                     os.chown(held, owner.st_uid, owner.st_gid)
 

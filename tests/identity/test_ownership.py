@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from contextlib import suppress
 
 import pytest
 from command_line.cli_process import Cli
@@ -9,8 +10,8 @@ from harness.privileges import NOBODY
 from pools.spawned_node import SOURCE
 from pools.spawned_pool import Pool
 
-from ralnode.api import RefusedError
-from ralnode.identity.data_dir import DataDir
+from ralnode.api import ConfigError, RefusedError
+from ralnode.identity.data_dir import KEY_FILE, DataDir
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 
@@ -41,12 +42,24 @@ def test_every_command_of_root_leaves_the_files_to_the_folders_owner():
 
 
 def test_a_command_that_fails_also_hands_over_what_an_earlier_one_has_left(tmp_path):
+    (tmp_path / KEY_FILE).touch()
     give_away(tmp_path)
     (tmp_path / "segments").mkdir()
     (tmp_path / "segments/NODE").touch()
     with pytest.raises(KeyboardInterrupt), DataDir(tmp_path):
         raise KeyboardInterrupt
     assert owners(tmp_path) == {(NOBODY, NOBODY)}
+
+
+@pytest.mark.parametrize("mode", [0o700, 0o777])
+def test_a_folder_that_was_named_by_mistake_keeps_roots_files(tmp_path, mode):
+    give_away(tmp_path)
+    tmp_path.chmod(mode)
+    (tmp_path / "secret").touch()
+    for _ in range(2):
+        with suppress(ConfigError), DataDir(tmp_path):
+            pass
+    assert [path.name for path in tmp_path.iterdir() if path.stat().st_uid == 0] == ["secret"]
 
 
 def plant_symbolic_link(target, link):

@@ -23,7 +23,7 @@ class DiskGoneError(LocalError):
 
     def __init__(self, folder: Path) -> None:
         super().__init__(
-            f"the disk of {folder} has gone. Connect and mount it again. Only a service then restarts by itself"
+            f"the disk of {folder} has gone. Connect and mount it again. A service then starts by itself; restart any other node"
         )
 
 
