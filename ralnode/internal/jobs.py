@@ -206,9 +206,10 @@ def _describe(job: Job, as_typed: Callable[..., str]) -> tuple[str, str]:
 
 
 def _own_unit_name(name: str) -> str:
-    """Return a name for a mount's unit that needs no quotes, and that cannot replace the unit of another program."""
+    """Return a name for a mount's unit that needs no quotes, and that cannot replace any other kind of unit."""
     stem = re.sub(r"[^A-Za-z0-9_-]", "_", name.removesuffix(".service").removeprefix("ralnode-"))
-    return f"ralnode-{stem}.service"
+    is_reserved = re.fullmatch(r"address|notify|offsite|reader|smart|smb-.*|waker|watch-upgrade", stem)
+    return f"ralnode-mount-{stem}.service" if is_reserved else f"ralnode-{stem}.service"
 
 
 def spell_command(name: str, argument: str, *options: str) -> str:

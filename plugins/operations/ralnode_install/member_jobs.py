@@ -97,6 +97,7 @@ class MemberJobs:
             elif self.page_port != offer.page_port:  # `address set` would move the whole pool to this port
                 failures.append(f"its page_port is {self.page_port}, while the pool's address has {offer.page_port}")
             else:
+                self._say(f"Accepting the pool's IP address: {clean(command)}")
                 failures += self._run(command, is_quiet=True)  # it would ask for the steps that follow
         if offer.page_port and not failures:
             self._say("To see whether this machine can take over: sudo ralnode address")

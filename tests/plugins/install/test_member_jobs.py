@@ -1,6 +1,7 @@
 """`install` sets up only the jobs to which root has agreed. tests/support/services/standby_lab.py runs the real ones."""
 
 from dataclasses import replace
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -62,6 +63,13 @@ def test_the_owner_chooses_among_the_predecessors_jobs(set_up, capsys):
     assert set_up(predecessor="nas", answers=[False, True, False]) == [f"watch add {PHOTOS.subject}"]
     left = capsys.readouterr().out
     assert "/root" in left and "offsite setup REPOSITORY" in left and "photos" not in left
+
+
+def test_a_recorded_mount_cannot_replace_a_unit_of_ralnode():
+    shipped = [path.name for path in (Path(__file__).parents[3] / "systemd").glob("ralnode-*.service")]
+    for unit in (*shipped, "ralnode-address.service", "ralnode-smb-root-helper.service"):
+        command = jobs.command_for_root(Job(jobs.MOUNT, "/mnt/pool", name=unit))
+        assert "tee /etc/systemd/system/ralnode-" in command and unit not in command
 
 
 def test_a_failure_is_named_and_keeps_no_other_job_from_its_turn(set_up):
