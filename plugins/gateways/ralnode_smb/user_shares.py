@@ -54,7 +54,7 @@ def apply(places: Places, setup: state.Setup, answer: SmbAccounts, before: Samba
     _configure_address(places, pool_ip, _REFUSE_ALL if plan.conflict else _PROBE_CLIENTS)
     accounts.write_hashes(places, {login.account: login.nt_hash for login in plan.logins})
     former_names = [name for name in before.folders if comparable(name) not in map(comparable, others)]
-    _publish(places, plan, former_names, others, setup)
+    _publish(places, plan, former_names, others, setup, has_pool_ip=bool(pool_ip))
     if plan != before or not plan.logins:
         _disconnect(places, plan, before)
     for name in accounts.user_accounts().keys() - {login.account for login in plan.logins}:
@@ -108,7 +108,13 @@ def _user_map(plan: SambaPlan) -> str:
 
 
 def _publish(
-    places: Places, plan: SambaPlan, former_names: Sequence[str], others: samba.Sections, setup: state.Setup
+    places: Places,
+    plan: SambaPlan,
+    former_names: Sequence[str],
+    others: samba.Sections,
+    setup: state.Setup,
+    *,
+    has_pool_ip: bool,
 ) -> None:
     """Write the plan's sections, and raise ConfigError unless Samba understands them as they are meant."""
     common = configuration.common_settings(
@@ -132,8 +138,10 @@ def _publish(
     unwanted = (*former_names, *(login.account for login in plan.logins))
     closed = {name: {"available": "no", "browseable": "no"} for name in unwanted}
     replace_text(places.user_map, _user_map(plan))
+    # With several channels, one process would serve a client at both addresses, and a takeover would end all its sessions.
+    channels = {"server multi channel support": "no"} if has_pool_ip else {}
     # Samba replaces %i with the address at which a client has connected.
-    by_address = {"global": {"include": str(places.address_config("%i"))}}
+    by_address = {"global": {**channels, "include": str(places.address_config("%i"))}}
     replace_text(places.users_config, "".join(starmap(configuration.section, (by_address | closed | sections).items())))
     found = samba.read_sections(places.samba_config, "the shares of the pool's users")
     if found.get("global", {}).get("username map") != str(places.user_map):
