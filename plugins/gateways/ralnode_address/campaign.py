@@ -122,6 +122,7 @@ class Campaign:
             self._candidacy(),
             self._rivals.peers(),
             self._rivals.asked_at,
+            self._rivals.reached,
             self._sightings.claims(now),
             has_stranger=bool(self._sightings.stranger(now)),
             is_caught_up=is_caught_up,
@@ -135,7 +136,7 @@ class Campaign:
             if not self._sightings.claims(seconds_since_boot(), ANNOUNCE_SECONDS + TICK_SECONDS):
                 responder.ask()
             return
-        await responder.publish(offer.floating, self.election.standing or ())
+        await responder.publish(offer.floating, self.election.seniority or ())
         if tick % _ANNOUNCE_TICKS == 0 or self._candidacy().lease.occupant:  # the occupant may be another holder
             responder.announce()
         if tick % (2 * _ANNOUNCE_TICKS) == 0:

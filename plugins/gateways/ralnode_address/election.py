@@ -8,7 +8,7 @@ each site gets its own holder.
    puts the best machine first (standbys.py). Then it claims the name.
 3. The holder stays until it has an obstacle, or until a better machine has stood by for a while. It then waits eight
    seconds longer than the others, who may have missed its goodbye.
-4. Two holders that meet each publish their `Standing`, and the lower one yields.
+4. Two holders that meet each publish their `Seniority`, and the lower one yields.
 5. Nobody claims a name for which a stranger, a device outside the pool, answers. A holder keeps its name, so that
    the stranger does not get all visitors.
 """
@@ -30,12 +30,12 @@ PROBE_SECONDS: Final = 3.0
 PATIENCE_SECONDS: Final = 5.0
 """The time for which a standby must be better in something essential before the holder yields."""
 _EXTRAS_PATIENCE_SECONDS: Final = 15.0
-"""The same for a standby that only has more users or gateways. A new password reaches the machines a moment apart."""
+"""The same for a standby that only has more users or open ports. A new password reaches the machines a moment apart."""
 _DUEL_SECONDS_MAX: Final = 10.0
-"""The time after which a holder yields to one that does not, because it cannot hear this one or knows no standings."""
+"""The time after which a holder yields to one that does not, because it cannot hear this one or knows no seniority."""
 
 
-class Standing(NamedTuple):
+class Seniority(NamedTuple):
     """How surely the family has been using a holder. The greater value stays.
 
     It is fixed at the moment when the holder meets another, so both compare the same values and need no common clock.
@@ -57,6 +57,8 @@ class View:
     """The storing peers that are online, with None for one that has not been asked yet."""
     asked_at: float
     """The time at which the peers last answered."""
+    reached: NodeId | None
+    """The election's `suspect`, if its page then answered on the family's network."""
     claims: Mapping[NodeId, Claim]
     """The other holders that multicast DNS shows on the family's network."""
     has_stranger: bool
@@ -73,10 +75,12 @@ class Election:
     def __init__(self, me: NodeId) -> None:
         self.held_since: float | None = None
         self.vacant_since: float | None = None
-        self.standing: Standing | None = None
+        self.seniority: Seniority | None = None
         """What this holder publishes while it knows of another."""
+        self.suspect: NodeId | None = None
+        """A holder that was found on this network, although multicast DNS brings no word from it."""
         self.unheard_holder: NodeId | None = None
-        """A member that holds the name on this network, although multicast DNS brings no word from it."""
+        """The suspect, for as long as this machine can reach it on the family's network."""
         self._me = me
         self._stepped_at = self._yielded_at = float("-inf")
         self._outdone_since: float | None = None
@@ -91,7 +95,7 @@ class Election:
     @property
     def is_unsettled(self) -> bool:
         """Tell whether the next decision depends on fresh answers from the peers."""
-        waits = (self.vacant_since, self._outdone_since, self.standing, self.unheard_holder)
+        waits = (self.vacant_since, self._outdone_since, self.seniority, self.suspect)
         return any(each is not None for each in waits)
 
     def step(self, now: float, view: View) -> str:
@@ -112,12 +116,12 @@ class Election:
 
     def withdraw(self, reason: str) -> str:
         """Stop holding or awaiting the name. Return the reason if this machine held it, and otherwise ""."""
-        self.unheard_holder = None
+        self.suspect = self.unheard_holder = None
         return self._step_down(reason)
 
     def _step_down(self, reason: str) -> str:
         was_holder = self.is_holder
-        self.held_since = self.vacant_since = self.standing = self._outdone_since = None
+        self.held_since = self.vacant_since = self.seniority = self._outdone_since = None
         self._met_at = {}
         return reason if was_holder else ""
 
@@ -130,14 +134,15 @@ class Election:
 
     def _find_unheard_holder(self, view: View) -> None:
         """Find a holder that hears this one or has answered its ARP probe. Remember it until it is heard or yields."""
-        known, self.unheard_holder = self.unheard_holder, None
+        known, self.suspect = self.suspect, None
         for peer, each in view.peers.items():
             if each is None or not each.held_url or peer in view.claims:
                 continue
             has_answered_probe = each.lease.is_leased and each.lease.hardware_address == view.own.lease.occupant
             is_neighbour = has_answered_probe or self._me.hex() in each.heard_holders
             if peer == known or (self.is_holder and is_neighbour):
-                self.unheard_holder = peer
+                self.suspect = peer
+        self.unheard_holder = self.suspect if self.suspect == view.reached else None
 
     def _await_vacancy(self, now: float, view: View) -> str:
         for holder in view.claims:
@@ -159,22 +164,22 @@ class Election:
         """Return the reason for yielding to another holder, or ""."""
         claims = dict(view.claims)
         if self.unheard_holder and (unheard := view.peers[self.unheard_holder]):
-            claims[self.unheard_holder] = Claim(view.asked_at, unheard.standing)
+            claims[self.unheard_holder] = Claim(view.asked_at, unheard.seniority)
         self._met_at = {rival: self._met_at.get(rival, now) for rival in claims}
         if not claims:
-            self.standing = None
+            self.seniority = None
             return ""
         lease = view.own.lease
-        if self.standing is None:
+        if self.seniority is None:
             peer_count = min(count for _, count in self._peer_counts)
-            self.standing = Standing(lease.is_leased, not lease.is_cut_off, peer_count, round(tenure_seconds))
+            self.seniority = Seniority(lease.is_leased, not lease.is_cut_off, peer_count, round(tenure_seconds))
         for rival, claim in claims.items():
             name = view.names.get(rival, "another machine")
-            if (claim.standing, self._me) > (self.standing, rival):  # of equals, the lower id stays
+            if (claim.seniority, self._me) > (self.seniority, rival):  # of equals, the lower id stays
                 return f"{name} holds it too, and has been in touch with the network for longer"
             answer = view.peers.get(rival)
             may_stay = answer is not None and answer.held_url and answer.lease.is_leased >= lease.is_leased
-            if may_stay and not claim.standing and claim.heard_at - self._met_at[rival] >= _DUEL_SECONDS_MAX:
+            if may_stay and not claim.seniority and claim.heard_at - self._met_at[rival] >= _DUEL_SECONDS_MAX:
                 return f"{name} holds it too, and does not yield"
         return ""
 

@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 from urllib.parse import urlsplit
 
-from ralnode.api import NodeId, RalnodeError, problems
+from ralnode.api import LocalError, NodeId, RalnodeError, problems
 from ralnode.api.lan import ANY
 from ralnode.control.access import ControlAccess
 from ralnode.core.clock import clock, seconds_since_boot
@@ -203,7 +203,7 @@ class AddressKeeper:
             closed_ports=self.rivals.closed_ports,
             unfitness=self._unfitness(),
             has_failed_disk=any(each.kind in _FAILED_DISK for each in self.node.engine.me.problems),
-            standing=tuple(map(int, self.campaign.election.standing or ())),
+            seniority=tuple(map(int, self.campaign.election.seniority or ())),
         )
 
     def candidacies(self) -> dict[NodeId, Candidacy]:
@@ -214,9 +214,8 @@ class AddressKeeper:
     def find_shortcomings(self, candidacies: dict[NodeId, Candidacy]) -> dict[NodeId, list[str]]:
         """Say what each candidate lacks for serving everything."""
         users = self.node.users.all().keys()
-        names = {info.id: info.name for info in self.node.engine.nodes()}
         return {
-            node: standbys.find_shortcomings(candidacies, node, users, names, has_smb=self.drive.pool_has_smb)
+            node: standbys.find_shortcomings(candidacies, node, users, has_smb=self.drive.pool_has_smb)
             for node, each in candidacies.items()
             if not each.obstacle
         }
@@ -305,7 +304,8 @@ class AddressKeeper:
                 self._well_at = seconds_since_boot()
 
     async def _ask_rivals(self) -> None:
-        await self.rivals.refresh(self.candidacy(), is_urgent=self.campaign.election.is_unsettled)
+        with suppress(LocalError):
+            await self.rivals.refresh(self.candidacy(), self.campaign.election, self.networks, self.record.port)
 
     async def _be_tried(self) -> None:
         own = self.candidacy()

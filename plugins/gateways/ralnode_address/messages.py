@@ -83,8 +83,8 @@ class Candidacy:
     """The reason why it cannot take in changes, with the remedy. It may hold the name while no better machine can."""
     has_failed_disk: bool = False
     """Whether it cannot even read its files."""
-    standing: tuple[int, ...] = ()
-    """The values of its `Standing`, for a holder that it cannot reach by multicast."""
+    seniority: tuple[int, ...] = ()
+    """The values of its `Seniority`, for a holder that it cannot reach by multicast."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from typing import Final
 import ifaddr
 
 from ralnode.api.lan import ANY, has_carrier, lan_networks, published_hosts
+from ralnode.text.peer_text import is_ip
 
 _ADDRESSES_MAX: Final = 4
 """The most addresses that are published. They must fit one value of a TXT record."""
@@ -28,6 +29,10 @@ class Networks:
 
     def is_family(self, host: str) -> bool:
         return self.family is not None and ip_address(host) in self.family
+
+    def is_neighbour(self, host: str) -> bool:
+        """Tell whether a text is the IP address of another device on the family's network."""
+        return is_ip(host) and self.is_family(host) and not any(host in hosts for hosts in self.addresses.values())
 
     @property
     def family_host(self) -> str:

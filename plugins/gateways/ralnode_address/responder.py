@@ -147,7 +147,7 @@ class Responder(RecordUpdateListener):
             if link.is_family:
                 link.instance.zeroconf.async_send(query)
 
-    async def publish(self, floating: FloatingAddress | None, standing: Sequence[int]) -> None:
+    async def publish(self, floating: FloatingAddress | None, seniority: Sequence[int]) -> None:
         """Answer for the name from now on, and announce whatever has changed in the answer.
 
         zeroconf's own probe is skipped, as it would find the last holder in its cache.
@@ -155,7 +155,7 @@ class Responder(RecordUpdateListener):
         announcements = []
         for device, link in self._links.items():
             addresses = [floating.ip] if floating and floating.device == device else list(link.addresses)
-            service = self._describe(addresses, standing if link.is_family else ())
+            service = self._describe(addresses, seniority if link.is_family else ())
             if link.service is None or link.service.text != service.text:
                 link.service = service
                 announcements.append(await link.instance.zeroconf.async_update_service(service))
@@ -167,12 +167,12 @@ class Responder(RecordUpdateListener):
                 zeroconf = link.instance.zeroconf
                 zeroconf.async_send(zeroconf.generate_service_broadcast(link.service, None))
 
-    def _describe(self, addresses: list[str], standing: Sequence[int]) -> ServiceInfo:
+    def _describe(self, addresses: list[str], seniority: Sequence[int]) -> ServiceInfo:
         me, listed = self._identity.id, ",".join(addresses).encode()
         properties = {b"at": listed, b"by": self._tag(me, listed)}
-        if standing:
-            values = " ".join(str(int(each)) for each in standing).encode()
-            properties |= {b"standing": values, b"standing-by": self._tag(me, b"standing " + values)}
+        if seniority:
+            values = " ".join(str(int(each)) for each in seniority).encode()
+            properties |= {b"seniority": values, b"seniority-by": self._tag(me, b"seniority " + values)}
         return ServiceInfo(
             _SERVICE_TYPE,
             self._service_name,
@@ -196,16 +196,16 @@ class Responder(RecordUpdateListener):
 
     def _note_claim(self, record: DNSText) -> None:
         values = ServiceInfo(_SERVICE_TYPE, self._service_name, properties=record.text).properties
-        listed, standing = values.get(b"at") or b"", values.get(b"standing") or b""
+        listed, seniority = values.get(b"at") or b"", values.get(b"seniority") or b""
         node = next((each for each in self._members() if values.get(b"by") == self._tag(each, listed)), None)
         if node is None:
             return
         now = seconds_since_boot()
         self.sightings.note_member_addresses(listed.decode(errors="replace").split(","), now)
-        if values.get(b"standing-by") != self._tag(node, b"standing " + standing):
-            standing = b""
+        if values.get(b"seniority-by") != self._tag(node, b"seniority " + seniority):
+            seniority = b""
         if node != self._identity.id:
-            claim = Claim(now, tuple(int(each) for each in standing.split() if each.isdigit()))
+            claim = Claim(now, tuple(int(each) for each in seniority.split() if each.isdigit()))
             self.sightings.note_claim(node, claim if record.ttl else None)
 
     def _tag(self, node: NodeId, text: bytes) -> bytes:

@@ -9,10 +9,12 @@ from typing import Final
 from ralnode.api import NodeId
 from ralnode.control.access import ControlAccess
 from ralnode.core.clock import seconds_since_boot
+from ralnode_address.election import Election
 from ralnode_address.messages import Candidacy, TrialParams
+from ralnode_address.networks import Networks
 from ralnode_address.peers import ask_candidacies
 from ralnode_address.standbys import holders_known_to
-from ralnode_address.trials import ask_for_trial
+from ralnode_address.trials import answers, ask_for_trial
 
 POLL_SECONDS: Final = 10.0
 URGENT_POLL_SECONDS: Final = 2.0
@@ -43,6 +45,7 @@ class Rivals:
 
     def __init__(self, node: ControlAccess) -> None:
         self.asked_at = float("-inf")
+        self.reached: NodeId | None = None
         self.closed_ports: Mapping[str, int] = {}
         """This machine's services at which its neighbours get no answer."""
         self._node = node
@@ -53,18 +56,22 @@ class Rivals:
         """Return the latest candidacy of each storing peer that is online."""
         return {peer: self._answers.get(peer) for peer in self._node.engine.live_storing()}
 
-    async def refresh(self, own: Candidacy, *, is_urgent: bool) -> None:
-        situation = (frozenset(self.peers()), own.heard_holders, own.held_url, own.lease.is_leased)
-        if self._polls.begin(seconds_since_boot(), situation, is_urgent=is_urgent):
-            self._answers = await ask_candidacies(self._node)
-            self.asked_at = seconds_since_boot()
+    async def refresh(self, own: Candidacy, election: Election, networks: Networks, page_port: int) -> None:
+        suspect = election.suspect
+        situation = (frozenset(self.peers()), own.heard_holders, own.held_url, own.lease.is_leased, suspect)
+        if not self._polls.begin(seconds_since_boot(), situation, is_urgent=election.is_unsettled):
+            return
+        self._answers = await ask_candidacies(self._node)
+        self.asked_at = seconds_since_boot()
+        info = self._node.engine.node(suspect) if suspect else None
+        hosts = [each.host for each in info.addresses if networks.is_neighbour(each.host)] if info else []
+        self.reached = suspect if hosts and await answers(hosts[0], page_port) else None
 
     async def be_tried(self, own: Candidacy, host: str, ports: Mapping[str, int], *, is_urgent: bool) -> None:
         holders = holders_known_to(self._node.identity.id, own)
         if not holders:  # during a vacancy nobody is known to be a neighbour, and the last verdict decides the rank
             return
-        answers = {peer: each for peer, each in self.peers().items() if each is not None}
-        neighbours = [peer for peer, each in answers.items() if holders & holders_known_to(peer, each)]
+        neighbours = [peer for peer, each in self.peers().items() if each and holders & holders_known_to(peer, each)]
         params = TrialParams(host, tuple(ports.values()))
         if self._trials.begin(seconds_since_boot(), (params, frozenset(neighbours)), is_urgent=is_urgent):
             random.shuffle(neighbours)

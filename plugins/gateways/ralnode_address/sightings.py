@@ -21,8 +21,8 @@ class Claim(NamedTuple):
     """A member's latest word that it holds the name."""
 
     heard_at: float
-    standing: tuple[int, ...] = ()
-    """The values of its `Standing`; empty while it knows of no other holder."""
+    seniority: tuple[int, ...] = ()
+    """The values of its `Seniority`; empty while it knows of no other holder."""
 
 
 class Sightings:

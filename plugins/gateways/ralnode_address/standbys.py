@@ -7,6 +7,7 @@ standby too, but the election prefers the candidate that serves most.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Set
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from ralnode.api import NodeId
@@ -17,7 +18,7 @@ _RANK_MAX: Final = 4
 """The limit on the rank among equal candidates. Those that reach it may claim together, which the election settles."""
 _INFERIOR_RANK: Final = 7
 """The rank that is added if another candidate serves more. It outlasts that candidate's longest wait for changes."""
-_ESSENTIALS: Final = ("the files", "the SMB shares", "the IP address", "the latest changes", "the page")
+_ESSENTIALS: Final = ("the files", "the SMB shares", "the IP address", "the latest changes")
 """What a holder should serve, the most important first."""
 
 
@@ -53,14 +54,13 @@ def _passwords_of(candidacy: Candidacy) -> set[str]:
 
 def merit_of(candidacy: Candidacy, users: Set[str]) -> Merit:
     """Judge a machine. Only the passwords of `users` count."""
-    has_drive, has_page = serves_drive(candidacy), PAGE not in candidacy.closed_ports
-    if candidacy.has_failed_disk or not (has_drive or has_page):
+    passwords = _passwords_of(candidacy) & users
+    has_page = PAGE not in candidacy.closed_ports
+    if candidacy.has_failed_disk or not (passwords or has_page):
         return Merit(frozenset(), frozenset())
-    served = (True, has_drive, not candidacy.lease_obstacle, not candidacy.unfitness, has_page)
+    served = (True, bool(passwords), not candidacy.lease_obstacle, not candidacy.unfitness)
     essentials = frozenset(each for each, is_served in zip(_ESSENTIALS, served, strict=True) if is_served)
-    extras = {f"the user {user}" for user in _passwords_of(candidacy) if user in users}
-    if candidacy.closed_ports.keys() <= {PAGE, SMB}:
-        extras.add("the gateways")
+    extras = {f"the user {user}" for user in passwords} | ({PAGE, *candidacy.ports} - candidacy.closed_ports.keys())
     return Merit(essentials, frozenset(extras))
 
 
@@ -97,8 +97,10 @@ def find_better(
 ) -> Successor | None:
     """Find the best candidate on the holder's network that serves more than it, and lacks nothing essential that it has."""
     own_merit = merit_of(own, users)
-    merits = {
-        peer: merit_of(each, users)
+    merits = {  # a gateway that the holder does not even run is no reason to move
+        peer: merit_of(
+            replace(each, ports={name: port for name, port in each.ports.items() if name in own.ports}), users
+        )
         for peer, each in peers.items()
         if each is not None and not each.obstacle and holder.hex() in each.heard_holders
     }
@@ -135,7 +137,6 @@ def find_shortcomings(
     candidacies: Mapping[NodeId, Candidacy],
     node: NodeId,
     users: Set[str],
-    names: Mapping[NodeId, str],
     *,
     has_smb: bool,
 ) -> list[str]:
@@ -149,9 +150,8 @@ def find_shortcomings(
     texts += _compare_gateways(own, candidacies[holder], is_holder=node == holder)
     missing = (_passwords_of(candidacies[holder]) & users) - _passwords_of(own)
     if missing and serves_drive(own):
-        command = f"sudo ralnode smb send-passwords {names.get(node, 'MACHINE')}"
-        place = names.get(holder, "the holder")
-        texts.append(f"it lacks the SMB password of {join_words(sorted(missing))}; run `{command}` on {place}")
+        remedy = "`sudo ralnode smb list` there prints the command that sends it"
+        texts.append(f"it lacks the SMB password of {join_words(sorted(missing))}; {remedy}")
     return list(filter(None, texts))
 
 

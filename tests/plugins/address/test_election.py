@@ -16,6 +16,7 @@ VACANCY_SECONDS_MAX = 30
 MEETING_SECONDS_MAX = 10
 """The time for which two holders may exist after their networks have been joined."""
 SEEDS = range(6)
+ALONE = View(Candidacy(), {}, 0, None, {}, False, True, set(), {})
 
 
 def strike(house, machine):
@@ -92,7 +93,7 @@ def test_random_faults_leave_one_holder_on_each_network_and_move_no_fit_one(seed
     for _ in range(20):
         strike(house, house.random.choice(house.machines))
         auditor.note_fault()
-        seconds = house.random.choice([1, 5, 12, 20, 40, 70])
+        seconds = house.random.choice([1, 1, 5, 12, 20, 40, 70])
         house.run(seconds, auditor)
         if seconds == 70 and any(each.is_fit and not each.segment for each in house.machines):
             assert [each.is_fit for each in house.holders()] == [True], house.moves
@@ -180,12 +181,52 @@ def test_a_standby_that_hears_no_multicast_does_not_displace_the_holder(seed, ha
     assert standby.election.unheard_holder == holder.id
 
 
+@pytest.mark.parametrize("seed", range(20))
+def test_a_link_that_returns_for_a_moment_leaves_the_family_its_holder(seed):
+    house = House(seed, 2, has_cable=True)
+    holder, other = house.settle()
+    for segment, seconds in ((1, 30 + seed / 4), (0, 1), (1, 60)):
+        other.segment = segment
+        house.run(seconds)
+    assert house.holders() == [holder]
+    assert not [move for move in house.moves if move.machine is holder]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_standby_that_hears_no_multicast_still_takes_over_from_a_holder_behind_a_direct_cable(seed):
+    house = House(seed, 2, has_cable=True)
+    holder, standby = house.settle()
+    standby.is_deaf = True
+    house.run(60)
+    holder.segment = 1
+    house.run(VACANCY_SECONDS_MAX)
+    assert house.holders() == [standby]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_fault_of_a_few_seconds_moves_nothing(seed):
+    house = House(seed, 2)
+    holder, _ = house.settle()
+    for unfitness, seconds in (("its disk is full", 4), ("", 60)):
+        holder.unfitness = unfitness
+        house.run(seconds)
+    assert not house.moves
+
+
+@pytest.mark.parametrize("obstacle", [{"has_stranger": True}, {"is_caught_up": False}, {}])
+def test_a_machine_claims_a_vacant_name_unless_it_is_behind_or_a_stranger_answers(obstacle):
+    election = Election(b"a")
+    for now in range(30):
+        election.step(now, replace(ALONE, **obstacle))
+    assert election.is_holder == (not obstacle)
+
+
 @pytest.mark.parametrize(("answer", "yields"), [(Candidacy("http://home.local/"), True), (Candidacy(), False)])
 def test_a_holder_gives_way_to_one_that_never_yields_but_not_to_a_replayed_claim(answer, yields):
-    election, view = Election(b"a"), View(Candidacy(), {}, 0, {}, False, True, set(), {})
+    election = Election(b"a")
     for now in range(10):
-        election.step(now, view)
+        election.step(now, ALONE)
     for now in range(10, 30):
         assert election.is_holder or now > 20
-        election.step(now, replace(view, peers={b"b": answer}, claims={b"b": Claim(now)}))
+        election.step(now, replace(ALONE, peers={b"b": answer}, claims={b"b": Claim(now)}))
     assert election.is_holder != yields

@@ -12,7 +12,6 @@ from ralnode_address.messages import PAGE, SMB, Candidacy, LeaseReport
 from ralnode_address.standbys import find_better, find_holder, find_rank, find_shortcomings
 
 NAS, ATTIC, GARAGE = b"a", b"b", b"c"
-NAMES = {NAS: "nas", ATTIC: "attic", GARAGE: "garage"}
 USERS = {"anna", "ben", "carl"}
 OPEN = Drive(True, users=("anna", "ben"))
 READY = Candidacy(drive=OPEN, heard_holders=(NAS.hex(),), ports={"s3": 9070})
@@ -27,7 +26,7 @@ def with_users(candidacy, *users):
 
 
 def shortcomings(candidacies, node, has_smb=True):
-    return find_shortcomings(candidacies, node, USERS, NAMES, has_smb=has_smb)
+    return find_shortcomings(candidacies, node, USERS, has_smb=has_smb)
 
 
 @pytest.mark.parametrize(
@@ -37,7 +36,7 @@ def shortcomings(candidacies, node, has_smb=True):
         (replace(READY, drive=replace(OPEN, conflict="its share differs")), "its share differs"),
         (
             replace(READY, drive=replace(OPEN, users=("anna", "carl"))),
-            "of ben; run `sudo ralnode smb send-passwords attic` on nas",
+            "lacks the SMB password of ben;",
         ),
         (FULL, "its disk is full"),
         (replace(READY, closed_ports={SMB: 445}), "TCP port 445"),
@@ -84,7 +83,12 @@ def test_a_standby_needs_neither_a_removed_user_nor_a_gateway_that_is_closed_at_
         (FULL, CLOSED, None),
         (WALLED, replace(CLOSED, unfitness="its disk is full"), "the files"),
         (replace(READY, has_failed_disk=True), CLOSED, "the files"),
-        (replace(READY, closed_ports={"s3": 9070}), READY, "the gateways"),
+        (replace(READY, closed_ports={"s3": 9070}), READY, "s3"),
+        (replace(READY, closed_ports={"s3": 9070}), replace(READY, ports={}), None),
+        (replace(READY, ports={}), READY, None),
+        (replace(READY, closed_ports={PAGE: 9080}), READY, "the page"),
+        (replace(READY, closed_ports={PAGE: 9080}), with_users(READY, "anna"), None),
+        (FULL, with_users(READY), None),
     ],
 )
 def test_a_holder_yields_only_to_a_machine_that_serves_more_and_lacks_nothing_essential(holder, standby, advantage):

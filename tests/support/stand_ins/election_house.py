@@ -44,7 +44,7 @@ class Machine:
         self._tick_at = self._announce_at = self._trial_at = self.house.time + random.random()
         self._answers, self._asked_at, self._seen_at = {}, float("-inf"), {}
         self._closed_ports, self._caught_up_at, self._published = {}, None, None
-        self._cut_off_at = float("-inf")
+        self._cut_off_at, self._reached = float("-inf"), None
 
     @property
     def now(self):
@@ -76,7 +76,7 @@ class Machine:
             lease=LeaseReport("", is_leased, "", self.name, is_cut_off=house.time - self._cut_off_at < 10),
             closed_ports=self._closed_ports,
             unfitness=self.unfitness,
-            standing=tuple(election.standing or ()),
+            seniority=tuple(election.seniority or ()),
         )
 
     def run(self):
@@ -92,7 +92,9 @@ class Machine:
         names = {each.id: each.name for each in self.house.machines}
         peers = {peer: self._answers.get(peer) for peer in live}
         claims = self.sightings.claims(self.now)
-        view = View(self.candidacy(), peers, self._asked_at, claims, False, is_caught_up, set(USERS), names)
+        view = View(
+            self.candidacy(), peers, self._asked_at, self._reached, claims, False, is_caught_up, set(USERS), names
+        )
         if reason := self.election.step(self.now, view):
             self.house.moves.append(Move(time, self, self.election.is_holder, reason))
             if not self.election.is_holder:
@@ -110,11 +112,13 @@ class Machine:
         self._seen_at |= {each.id: house.time for each in reached}
         live = frozenset(peer for peer, time in self._seen_at.items() if house.time - time < GOSSIP_SECONDS)
         own = self.candidacy()
-        situation = (live, own.heard_holders, own.held_url, own.lease.is_leased)
+        situation = (live, own.heard_holders, own.held_url, own.lease.is_leased, self.election.suspect)
         if self.polls.begin(self.now, situation, is_urgent=self.election.is_unsettled):
             self._answers = dict.fromkeys(live, Candidacy(obstacle="it does not answer"))
             self._answers |= {each.id: each.candidacy() for each in reached}
             self._asked_at = self.now
+            near = [each.id for each in self.neighbours() if each.is_awake and not each.is_walled]
+            self._reached = self.election.suspect if self.election.suspect in near else None
         return sorted(live)
 
     def _be_tried(self):
@@ -128,7 +132,7 @@ class Machine:
         """Announce a change three times, and otherwise regularly or when a neighbour asks for a missed announcement."""
         if not self.election.is_holder:
             return
-        claim = Claim(0, tuple(self.election.standing or ()))
+        claim = Claim(0, tuple(self.election.seniority or ()))
         asking = [each for each in self.neighbours() if each.is_awake and not each.election.is_holder]
         is_asked = any(not each.sightings.claims(each.now, ANNOUNCE_SECONDS + 1) for each in asking)
         if claim != self._published:
