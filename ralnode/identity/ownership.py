@@ -25,7 +25,7 @@ def keeping_owner(folder: Path, *, has_node: bool) -> Iterator[None]:
     spared = set()
     for path, _, found in _entries(folder):
         if not has_node:
-            spared.add(path)
+            spared.add((path, found.st_ctime_ns))
         if _is_planted(found, owner.st_uid):
             raise RefusedError(
                 f"{path} is a link, which root does not follow in another user's folder. Nothing was changed. "
@@ -36,7 +36,11 @@ def keeping_owner(folder: Path, *, has_node: bool) -> Iterator[None]:
     finally:
         for path, held, found in _entries(folder):
             is_own_file = stat.S_ISREG(found.st_mode) and found.st_nlink == 1
-            if found.st_uid == 0 and path not in spared and (is_own_file or stat.S_ISDIR(found.st_mode)):
+            if (
+                found.st_uid == 0
+                and (path, found.st_ctime_ns) not in spared
+                and (is_own_file or stat.S_ISDIR(found.st_mode))
+            ):
                 with suppress(OSError):  # the disk has failed, which the node reports
                     os.chown(held, owner.st_uid, owner.st_gid)
 

@@ -1,6 +1,6 @@
 """Files that are open over SMB when the pool's IP address leaves a machine that stays on, with a real systemd and Samba.
 
-tests/system/systemd-test runs this file in its part `drive`. Arguments name the trials to run.
+tests/system/systemd-test runs this file. Arguments name the trials to run.
 """
 
 import re
