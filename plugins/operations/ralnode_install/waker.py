@@ -29,7 +29,7 @@ def main(root: Path) -> None:
 
 
 class Waker:
-    """Remembers the disks and the key file, so that only their return starts a node that the owner has stopped."""
+    """Remembers the disks and the key file, so that only their return starts a node."""
 
     def __init__(self, layout: Layout) -> None:
         self._layout = layout
@@ -48,9 +48,24 @@ class Waker:
             devices[folder] = _device_of(folder)
             has_other_disk = self._devices.get(folder, devices[folder]) != devices[folder]
             if (has_other_disk and is_occupied(folder)) or (has_key_returned and is_locked(folder)):
-                _restart_if_enabled(self._layout.unit_of(config))
+                self._restart(self._layout.unit_of(config))
         self._devices, self._had_key = devices, has_key
         return bool(devices)
+
+    def _restart(self, unit: str) -> None:
+        if units.show(unit, "UnitFileState") != "enabled" or self._is_stopped_by_owner(unit):
+            sys.stderr.write(f"{unit} stays off, because it was stopped or disabled\n")
+            return
+        sys.stderr.write(f"starting {unit}, because its disk or its key is back\n")
+        units.systemctl("reset-failed", unit, may_fail=True)
+        units.systemctl("restart", "--no-block", unit, may_fail=True)
+
+    def _is_stopped_by_owner(self, unit: str) -> bool:
+        """Tell whether the node has ended cleanly while no unmount was waiting. Its unit lists the waiting ones."""
+        mount_jobs = self._layout.at(f"/run/{unit}.stopped")
+        if units.show(unit, "ActiveState") != "inactive" or not mount_jobs.exists():
+            return False
+        return "stop" not in mount_jobs.read_text().split()
 
 
 def _device_of(folder: Path) -> int:
@@ -59,10 +74,3 @@ def _device_of(folder: Path) -> int:
         return folder.stat().st_dev
     except OSError:
         return _device_of(folder.parent)
-
-
-def _restart_if_enabled(unit: str) -> None:
-    if units.show(unit, "UnitFileState") == "enabled":
-        sys.stderr.write(f"starting {unit}, because its disk or its key is back\n")
-        units.systemctl("reset-failed", unit, may_fail=True)
-        units.systemctl("restart", "--no-block", unit, may_fail=True)

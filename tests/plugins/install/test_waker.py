@@ -27,8 +27,8 @@ class Machine:
         self.folder.mkdir()
         self.layout.config_dir.mkdir(parents=True)
         self.layout.config_of("two").write_text(f'[node]\ndata_dir = "{self.folder}"\n')
-        self.unit_file_state, self._calls = "enabled", []
-        monkeypatch.setattr(waker.units, "show", lambda *_: self.unit_file_state)
+        self.unit, self._calls = {"UnitFileState": "enabled", "ActiveState": "inactive"}, []
+        monkeypatch.setattr(waker.units, "show", lambda _, name: self.unit[name])
         monkeypatch.setattr(waker.units, "systemctl", lambda *words, **_: self._calls.append(words))
         self._waker = waker.Waker(self.layout)
 
@@ -59,9 +59,27 @@ def test_a_node_is_restarted_once_when_its_disk_returns(machine):
 
 def test_a_disabled_node_stays_off(machine):
     open_identity(machine.folder)
-    machine.unit_file_state = "disabled"
+    machine.unit["UnitFileState"] = "disabled"
     machine.replug()
     assert machine.restarted() == []
+
+
+@pytest.mark.parametrize(
+    ("state", "mount_jobs", "restarted"),
+    [
+        ("inactive", "", []),
+        ("inactive", "412 mnt-two.mount stop waiting\n", ["ralnode@two"]),
+        ("failed", "", ["ralnode@two"]),
+        ("active", "", ["ralnode@two"]),
+    ],
+)
+def test_only_a_node_that_the_owner_has_stopped_stays_off(machine, tmp_path, state, mount_jobs, restarted):
+    open_identity(machine.folder)
+    machine.unit["ActiveState"] = state
+    (tmp_path / "run").mkdir()
+    (tmp_path / "run/ralnode@two.stopped").write_text(mount_jobs)
+    machine.replug()
+    assert machine.restarted() == restarted
 
 
 def test_a_disk_without_a_node_starts_nothing(machine):
@@ -92,5 +110,6 @@ def test_a_late_key_restarts_only_a_locked_node(machine, tmp_path):
 def test_the_nodes_start_the_waker_which_ends_if_there_is_no_data_disk(unit, tmp_path):
     units = Path(__file__).parents[3] / "systemd"
     assert "\nWants=ralnode-waker.service\n" in (units / unit).read_text()
+    assert "*.mount\" >/run/%N.stopped'\n" in (units / unit).read_text()
     assert "\nExecStart=/usr/bin/ralnode --wake-nodes /\n" in (units / "ralnode-waker.service").read_text()
     find_daemon("wake-nodes")(tmp_path)

@@ -173,6 +173,13 @@ def check_returning_disk(house, disk):
     house.wait_until(NAS, "systemctl is-active ralnode@two")
     wait_until_healthy(house)
     passed("a node starts when its disk comes after the boot, or returns after systemd has stopped it")
+    house.run(NAS, "sudo systemctl stop ralnode@two && sudo umount /mnt/two")
+    house.wait_until(NAS, "! systemctl is-active mnt-two.mount")
+    house.run(NAS, "sudo mount /mnt/two")
+    house.wait_until(NAS, "sudo journalctl -u ralnode-waker | grep 'ralnode@two stays off'")
+    house.run(NAS, "! systemctl is-active ralnode@two && sudo systemctl start ralnode@two")
+    wait_until_healthy(house)
+    passed("a node that the owner has stopped stays off when its disk is mounted again")
 
 
 def check_later_encryption(house, key, disk):
