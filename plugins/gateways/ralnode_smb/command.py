@@ -90,7 +90,7 @@ def enable(
       sudo ralnode smb enable
     """
     refuse_given(ctx, "--node", because="a share is served by the node on this machine")
-    _require_root("enabling")
+    _require_root("enabling a share")
     if install_samba:
         samba.install(PLACES.samba_config)
     _check_machine()
@@ -122,12 +122,15 @@ def send_passwords(
       sudo ralnode smb send-passwords garage
     """
     refuse_given(ctx, "--node", because="only root on this machine can open its passwords")
-    _require_root("sending the passwords of")
+    _require_root("sending the passwords")
     setup = state.read_setup(PLACES)
     if setup is None:
         raise RefusedError("SMB is not enabled here. Nothing was changed. Run this on a machine that serves the users")
     client = node_client(ctx)
-    server = sending.find_recipient(client.ask(Servers, "smb_servers").servers, recipient)
+    servers = client.ask(Servers, "smb_servers").servers
+    own = client.ask(SmbAccounts, "smb_accounts")
+    sending.refuse_if_lacking(own)
+    server = sending.find_recipient(servers, recipient)
     fingerprint = fingerprint_of(server.public_key)
     if recipient != fingerprint and (yes or not sys.stdin.isatty()):
         raise UsageError(
@@ -136,7 +139,7 @@ def send_passwords(
         )
     check = "" if recipient == fingerprint else " `sudo ralnode smb list` there must show that fingerprint."
     confirm(f"give the users' SMB passwords to {clean(server.name)} ({fingerprint})", check, yes=yes)
-    resealed = sending.reseal(client.ask(SmbAccounts, "smb_accounts").accounts, setup.private_key, server.public_key)
+    resealed = sending.reseal(own.accounts, setup.private_key, server.public_key)
     sent = client.ask(Sent, "smb_send", asdict(SendParams(server.public_key, tuple(resealed))))
     show(ctx, sent, _format_sent)
 
@@ -152,7 +155,7 @@ def disable(ctx: typer.Context) -> None:
       sudo ralnode smb disable
     """
     refuse_given(ctx, "--node", "--socket", "--config", because="this removes shares of this machine")
-    _require_root("removing")
+    _require_root("removing a share")
     was_enabled = PLACES.pool_unit.exists()
     warnings = enabling.disable(PLACES) if was_enabled else []
     headline = "Removed the shares of the pool's users. The files stay." if was_enabled else "SMB was not enabled here."
@@ -191,7 +194,7 @@ def add(
         raise UsageError("Time Machine fills all the space that it gets, so give --quota SIZE. Nothing was changed")
     if quota is not None and not time_machine:
         raise UsageError("--quota needs --time-machine. Nothing was changed. Use: ralnode set FOLDER --quota SIZE")
-    _require_root("adding")
+    _require_root("adding a share")
     _check_machine()
     client = node_client(ctx)
     path, exists = folders.look_up(client, path)
@@ -250,7 +253,7 @@ def remove(
     shares = installed_shares(PLACES)
     if name is not None:
         shares = [_find(shares, name)]
-    _require_root("removing")
+    _require_root("removing a share")
     for share in shares:
         sharing.remove_share(PLACES, share)
     lines = [f"Removed the share {each.name} of {each.user}. {_describe(each)} keeps its files." for each in shares]
@@ -284,7 +287,7 @@ def run_helper(
       sudo ralnode smb helper
     """
     refuse_given(ctx, "--node", "--socket", "--config", because="each share's unit names its node")
-    _require_root("serving")
+    _require_root("serving a share")
     if close:
         helper.close(PLACES)
     else:
@@ -302,7 +305,7 @@ def mend(ctx: typer.Context) -> None:
       sudo ralnode smb mend
     """
     refuse_given(ctx, "--node", "--socket", "--config", because="this mends the shares of this machine")
-    _require_root("mending")
+    _require_root("mending a share")
     closed = sharing.mend_shares(PLACES)
     lines = other_shares.describe_closed(closed)
     if PLACES.shares_config.exists():
@@ -326,7 +329,7 @@ def _find(shares: list[Share], typed: str) -> Share:
 
 def _require_root(doing: str) -> None:
     if os.geteuid() != 0:
-        raise RefusedError(f"{doing} a share needs root. Nothing was changed. Run it with sudo")
+        raise RefusedError(f"{doing} needs root. Nothing was changed. Run it with sudo")
 
 
 def _check_machine() -> None:
@@ -375,7 +378,8 @@ def _format_report(report: state.Report) -> RenderableType:
 def _format_sent(sent: Sent) -> str:
     lines = [f"Sent the SMB passwords of {join_words(sent.users) if sent.users else 'no user'} to {sent.machine}."]
     if sent.missing:
-        lines.append(f"Neither machine has the password of {join_words(sent.missing)}. Each of them needs {SIGN_IN}.")
+        lines.append(f"Neither machine has the password of {join_words(sent.missing)}.")
+        lines.append(f"Unless a third machine can send it, each of them needs {SIGN_IN}.")
     return "\n".join(map(clean, lines))
 
 

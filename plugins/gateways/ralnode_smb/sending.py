@@ -11,8 +11,18 @@ from contextlib import suppress
 from dataclasses import replace
 
 from ralnode.access import nt_hashes
-from ralnode.api import NotFoundError, UsageError
-from ralnode_smb.messages import Server, SmbAccount
+from ralnode.api import NotFoundError, RefusedError, UsageError
+from ralnode.util.phrases import listed
+from ralnode_smb.messages import Server, SmbAccount, SmbAccounts
+
+
+def refuse_if_lacking(own: SmbAccounts) -> None:
+    """Raise RefusedError if this machine has no password to send, as when the command is typed on the new machine."""
+    if own.accounts and own.other_machines and not any(user.sealed_hash for user in own.accounts):
+        raise RefusedError(
+            "this machine has none of the SMB passwords. Nothing was changed. "
+            f"Run this on {listed(own.other_machines, 'or')}, if `sudo ralnode smb list` there shows the users"
+        )
 
 
 def find_recipient(servers: Sequence[Server], word: str) -> Server:
@@ -24,7 +34,8 @@ def find_recipient(servers: Sequence[Server], word: str) -> Server:
     if not found:
         raise NotFoundError(
             f"{word[:80]!r} is no other machine that serves SMB. Nothing was changed. "
-            "Run `sudo ralnode smb enable` there, and then the command that it prints"
+            "Look for a typing mistake, and run this on a machine that has the passwords. "
+            "`sudo ralnode smb enable` on the machine that lacks them prints the command"
         )
     if len({each.public_key for each in found}) > 1:
         raise UsageError(

@@ -272,6 +272,9 @@ def test_root_sends_the_passwords_only_to_a_confirmed_fingerprint():
             wait_for(lambda: garage.client.command("smb_accounts")["accounts"])
             printed = re.search(r"sudo ralnode (smb send-passwords \w+)", standby.ralnode("smb", "enable"))[1].split()
             assert "confirm with --yes" in holder.ralnode(*printed, check=False)
+            assert "Run this on nas" in standby.ralnode(*printed, "--yes", check=False)
+            assert "Run this on nas" in standby.ralnode(*printed[:2], "nas", "--yes", check=False)
+            assert "typing mistake" in holder.ralnode(*printed[:2], printed[2][:-1], "--yes", check=False)
             assert "must give the fingerprint" in holder.ralnode(*printed[:2], "garage", "--yes", check=False)
             assert not garage.client.command("smb_accounts")["accounts"][0]["sealed_hash"]
             assert "passwords of teen to garage." in holder.ralnode(*printed, "--yes")
