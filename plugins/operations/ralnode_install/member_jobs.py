@@ -62,7 +62,7 @@ class MemberJobs:
         try:
             replaced = take_over(self.client, predecessor, one_copy=False, yes=self.yes)
         except RalnodeError as error:
-            error.add_note(f"This machine is a member all the same. {_REPEAT}, or use `sudo ralnode replace`.")
+            error.add_note("This machine is a member all the same. Correct that, and then repeat this command.")
             raise
         self._say(format_replaced(replace(replaced, steps=())))
         return replaced.old_id

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 import typer
 
-from ralnode.api import LocalError, UnavailableError
+from ralnode.api import LocalError, NotFoundError, UnavailableError
 from ralnode.internal import jobs
 from ralnode.internal.jobs import Job, JobOffer
 from ralnode.protocol.answers import ReplacedAnswer
@@ -88,3 +88,9 @@ def test_a_standby_never_moves_the_pools_page_to_its_own_port(set_up):
 def test_a_machine_that_has_met_nobody_does_not_claim_to_stand_by(set_up):
     with pytest.raises(UnavailableError, match="has not met"):
         set_up(JobOffer(False, True, (), (), 0), stands_by=True)
+
+
+def test_a_mistyped_predecessor_is_to_be_corrected_and_not_repeated(set_up, monkeypatch):
+    monkeypatch.setattr(member_jobs, "take_over", Mock(side_effect=NotFoundError("no machine is called 'nass'")))
+    with pytest.raises(NotFoundError, match=r"member all the same\. Correct that"):
+        set_up(predecessor="nass")
