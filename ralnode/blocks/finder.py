@@ -48,6 +48,7 @@ from ralnode.engine.blockmap.content_set import name_in_messages
 from ralnode.engine.pool_view import PoolView
 from ralnode.engine.replication.have import HaveRequest, HaveResponse, decode_response
 from ralnode.namespace.service.folder_dags import FolderDags
+from ralnode.status.text import advise_unlocking
 from ralnode.util.phrases import listed
 
 _HAVE_PEERS_MAX: Final = 16
@@ -398,6 +399,8 @@ class BlockFinder:
         if self.engine.is_away():
             return f"{what}: this laptop is away from its pool. Connect it and try again"
         if names := self.engine.names_of_absent(cids.short_keys(missing)):
+            if locked := sorted(self.engine.locked_names().intersection(names)):
+                return f"{what}: part of it is on a locked disk. {advise_unlocking(locked).removesuffix('.')}"
             return (
                 f"{what}: part of it is on a machine that is offline: {listed(names, 'or')}. Switch it on and try again"
             )

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from ralnode.api import Instant, Keys, Member, NodeId, NodeInfo, Peer, Readers, Root, Usage
+from ralnode.engine.cluster.problem_records import locked_names
 from ralnode.vectors.version_vector import VersionVector
 
 if TYPE_CHECKING:
@@ -180,6 +181,11 @@ class PoolView:
         holders, membership = self._state.planning.holders, self._state.membership
         nodes = [holders[place] for place in places] if size_bytes <= size_bytes_max else []
         return [membership.peer(node) for node in nodes if membership.is_live(node)]
+
+    def locked_names(self) -> set[str]:
+        """Name the nodes that a live node reports as locked."""
+        peers = (info for info in self.nodes() if self._state.membership.is_live(info.id))
+        return locked_names([self.me, *peers])
 
     def names_of_absent(self, keys: Keys) -> list[str]:
         """Name the offline nodes that hold some of these blocks, by the plan or by what they held when they went."""

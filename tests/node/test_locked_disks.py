@@ -50,10 +50,13 @@ def test_a_locked_disk_is_called_locked_until_it_is_unlocked(tmp_path):
             wait_for(lambda machine=machine: "(box-two)" in full_text(status_of(machine)))
             wait_for(lambda machine=machine: b"offline" not in machine.run("nodes"))
             page = " ".join(f"{each.title} {each.text}" for each in repairs(status_of(machine)))
-            for text in (machine.attempt("status").stdout.decode(), machine.attempt("doctor").stdout.decode(), page):
+            doctor = machine.attempt("doctor").stdout.decode()
+            for text in (machine.attempt("status").stdout.decode(), doctor, page):
                 words = " ".join(text.lower().split())
                 assert "1 disk is locked" in words and "sudo ralnode disk unlock" in words, text
                 assert "switch on" not in words and "forget" not in words, text
+                assert "offline" not in words and "start that node" not in words, text
+            assert b"box-two is locked" in machine.attempt("--node", "box-two", "status").stderr
 
         fscrypt.add_key(folder, KEY.kernel_key)
         wait_for(lambda: "lock" not in full_text(status_of(attic)))

@@ -96,7 +96,7 @@ def _addresses(target: Target) -> Iterator[Address]:
     code = find_join_code(node, os.environ)
     yield from code.addresses if code else ()
     if target.status is not None:
-        others = (each for each in target.status.nodes if not (each.is_me or each.is_away))
+        others = (each for each in target.status.nodes if not (each.is_me or each.is_away or each.is_locked))
         yield from (Address.parse(each.address) for each in others if each.address)
     elif node.data_dir is not None:
         try:

@@ -13,7 +13,7 @@ from ralnode.api.problems import CLOCK_WRONG, DISK_KINDS, NAMES_BEHIND
 from ralnode.status.joining import NOT_JOINED, OTHER_POOL
 from ralnode.status.repair_outlook import DRAINED
 from ralnode.status.room import ALMOST_FULL
-from ralnode.status.text import problem_remedy
+from ralnode.status.text import advise_unlocking, problem_remedy
 from ralnode_doctor.finding import Target, bad, ok, warning
 
 _SUBJECTS: Final = {"planners differ": "planner", ALMOST_FULL: "room", NOT_JOINED: "peers", OTHER_POOL: "peers"}
@@ -50,11 +50,12 @@ def check(target: Target) -> Iterator[Finding]:
 
 
 def _check_pool(status: ClusterStatus) -> Iterator[Finding]:
+    wait = advise_unlocking([node.name for node in status.nodes if node.is_locked]) or _WAIT
     for each in status.findings:
         if each.kind == DRAINED:
             yield ok("files", each.found)
         else:
-            yield warning(_SUBJECTS.get(each.kind, "files"), each.found, each.remedy or _REMEDIES.get(each.kind, _WAIT))
+            yield warning(_SUBJECTS.get(each.kind, "files"), each.found, each.remedy or _REMEDIES.get(each.kind, wait))
     has_finding = any(each.kind not in (DRAINED, *_SUBJECTS) for each in status.findings)
     if status.stored_health in _LACKS_COPIES and not has_finding:  # a node need not give a finding for its health
         found = status.sentence if status.health_without_problems is None else "some have too few copies"

@@ -129,13 +129,17 @@ class JobsExtension(NodeExtension):
     def amend_status(self, status: ClusterStatus) -> ClusterStatus:
         if not self._recorded or status.is_away:
             return status
-        return with_remarks(status, list(self._describe_outages()))
+        return with_remarks(status, list(self._describe_outages(status)))
 
-    def _describe_outages(self) -> Iterator[str]:
+    def _describe_outages(self, status: ClusterStatus) -> Iterator[str]:
         engine = self.node.engine
+        locked = {node.name for node in status.nodes if node.is_locked}
         for info in sorted(engine.nodes(), key=lambda each: each.name):
             is_dead = engine.liveness(info.id) is Liveness.DEAD and info.id != engine.me.id
-            if is_dead and not info.laptop and (text := describe_outage(info.name, self._jobs_that_are_down(info))):
+            if not is_dead or info.laptop:
+                continue
+            state = "locked" if info.name in locked else "offline"
+            if text := describe_outage(info.name, self._jobs_that_are_down(info), state):
                 yield text
 
     def _jobs_that_are_down(self, offline: NodeInfo) -> list[Job]:
@@ -149,7 +153,7 @@ class JobsExtension(NodeExtension):
         return [job for job in own if not (job.kind == jobs.SMB_USERS and is_drive_served)]
 
 
-def describe_outage(machine: str, down: Sequence[Job]) -> str:
+def describe_outage(machine: str, down: Sequence[Job], state: str = "offline") -> str:
     """Return the sentence about the jobs that are down with a machine, or "" if there are none to name."""
     counts = Counter(job.kind for job in down if job.kind in _NOUNS)
     phrases = []
@@ -158,4 +162,4 @@ def describe_outage(machine: str, down: Sequence[Job]) -> str:
             phrases.append(f"{counts[kind]} {several}" if counts[kind] > 1 and several else one)
     if not phrases:
         return ""
-    return f"{machine} is offline, so {join_words(phrases)} {'is' if counts.total() == 1 else 'are'} down there."
+    return f"{machine} is {state}, so {join_words(phrases)} {'is' if counts.total() == 1 else 'are'} down there."

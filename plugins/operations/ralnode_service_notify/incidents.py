@@ -168,7 +168,7 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
     offline = [node for node in status.nodes if _is_offline(node)]
     announced = [node for node in offline if node.away_until_ms > status.unix_ms]
     for node in offline:
-        yield f"{_OFFLINE}{_key(node.id)}", Cause(one_line(f"{node.name} is offline"), node in announced)
+        yield f"{_OFFLINE}{_key(node.id)}", Cause(one_line(f"{node.name} is {node.absence}"), node in announced)
     earlier = {node.id: node for node in before.nodes}
     for node in status.nodes:
         was = earlier.get(node.id, node)

@@ -94,11 +94,9 @@ def missing(node: NodeStatus) -> str:
 def _state(node: NodeStatus) -> str:
     if node.is_away:
         return "away"
-    if node.is_locked:
-        return "locked"
     if node.liveness is Liveness.ALIVE:
         return node.activity or "online"
-    return {Liveness.SUSPECT: "not answering", Liveness.DEAD: "offline", Liveness.LEFT: "left"}[node.liveness]
+    return {Liveness.SUSPECT: "not answering", Liveness.DEAD: node.absence, Liveness.LEFT: "left"}[node.liveness]
 
 
 def _tone(node: NodeStatus) -> str:
@@ -117,7 +115,7 @@ def _absence(node: NodeStatus, status: ClusterStatus) -> str:
     if node.liveness is Liveness.LEFT:
         return "left the pool"
     ago = (
-        f"offline for {format_duration(node.last_seen_seconds)}"
+        f"{node.absence} for {format_duration(node.last_seen_seconds)}"
         if node.last_seen_seconds >= 1
         else "not seen since this machine started"
     )

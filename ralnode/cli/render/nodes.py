@@ -80,9 +80,7 @@ def state(node: NodeStatus) -> Text:
         return Text("away")
     if node.liveness is Liveness.LEFT:
         return Text("left", style=LIVENESS[node.liveness])
-    text = "not answering" if node.liveness is Liveness.SUSPECT else "offline"
-    if node.is_locked:
-        text = "locked"
+    text = "not answering" if node.liveness is Liveness.SUSPECT else node.absence
     if node.last_seen_seconds >= 1:  # 0 if it has not been seen since this node started
         text += f" for {format_duration(node.last_seen_seconds)}"
     if node.repair_in_seconds:  # 0 once the copying has begun

@@ -141,7 +141,9 @@ def _without_repair(inputs: HeadlineInputs, concerned: Sequence[EntryStatus], ob
     if obstacle is Health.NO_ROOM:
         return ["There is no room to replace all missing copies.", _switch_on(inputs)]
     if inputs.is_count_exact:
-        return [f"Some copies of {_named(concerned)} are on a machine that is offline.", _switch_on(inputs)]
+        is_locked = inputs.locked and set(inputs.offline) <= set(inputs.locked)
+        place = "a locked disk" if is_locked else "a machine that is offline"
+        return [f"Some copies of {_named(concerned)} are on {place}.", _switch_on(inputs)]
     return [f"Counting the copies of {_named(concerned)}."]  # the count shows whether their only copy is lost
 
 
@@ -192,6 +194,8 @@ def _copying(inputs: HeadlineInputs, what: str, copies: int) -> list[str]:
 def _after_departure(inputs: HeadlineInputs, what: str) -> list[str]:
     """Word the health of a pool whose plan still gives replicas to machines that are offline."""
     away = f"{listed(inputs.away)} went offline"
+    if set(inputs.away) <= set(inputs.locked):
+        away = f"{listed(inputs.away)} {'is' if len(inputs.away) == 1 else 'are'} locked"
     if inputs.repair_in_seconds <= 0:
         return _with_amount(inputs, f"{away}, copying {what} again")
     back = "it comes back" if len(inputs.away) == 1 else "they come back"

@@ -58,16 +58,19 @@ def peers_backlog_bytes(engine: PoolView) -> int:
 
 
 def offline_advice(engine: PoolView) -> str:
-    """Return the sentence that names the storing machines which are off, or an empty string if there are none."""
-    names = [info.name for info in _offline(engine)]
-    return f"Switch on {listed(names)}, which {_is_or_are(names)} offline. " if names else ""
+    """Return the advice on the storing machines that are off or locked, or an empty string if there are none."""
+    locked = engine.locked_names()
+    unlock = f"Unlock {listed(sorted(locked))} with `sudo ralnode disk unlock`. " if locked else ""
+    names = [info.name for info in _offline(engine) if info.name not in locked]
+    return f"{unlock}Switch on {listed(names)}, which {_is_or_are(names)} offline. " if names else unlock
 
 
 def describe_stall(engine: PoolView) -> str:
     """Say why no room is coming on this node although the pool has room, and what to do about it."""
     if names := [info.name for info in needed_machines(engine)]:
-        reason = f"cannot hand its files over while {listed(names)} {_is_or_are(names)} offline"
-        remedy = f"Switch on {listed(names)}"
+        state, action = ("locked", "Unlock") if engine.locked_names().issuperset(names) else ("offline", "Switch on")
+        reason = f"cannot hand its files over while {listed(names)} {_is_or_are(names)} {state}"
+        remedy = f"{action} {listed(names)}"
     elif not engine.is_listed():
         reason, remedy = "frees no room until it knows the blocks of all files", "Try again later"
     elif engine.table.figures().has_surplus:
