@@ -19,6 +19,8 @@ from ralnode_address.trials import answers, ask_for_trial
 POLL_SECONDS: Final = 10.0
 URGENT_POLL_SECONDS: Final = 2.0
 """The interval while this node may have to give up the name or to take it, and just after a change."""
+_VERDICT_SECONDS: Final = 30.0
+"""The time for which a verdict counts. It outlasts a takeover, during which no machine is known to be a neighbour."""
 
 
 class Schedule:
@@ -46,11 +48,16 @@ class Rivals:
     def __init__(self, node: ControlAccess) -> None:
         self.asked_at = float("-inf")
         self.reached: NodeId | None = None
-        self.closed_ports: Mapping[str, int] = {}
-        """This machine's services at which its neighbours get no answer."""
         self._node = node
         self._answers: dict[NodeId, Candidacy] = {}
+        self._closed_ports: Mapping[str, int] = {}
+        self._tried_at = float("-inf")
         self._polls, self._trials = Schedule(), Schedule()
+
+    @property
+    def closed_ports(self) -> Mapping[str, int]:
+        """This machine's services at which its neighbours get no answer."""
+        return self._closed_ports if seconds_since_boot() - self._tried_at < _VERDICT_SECONDS else {}
 
     def peers(self) -> dict[NodeId, Candidacy | None]:
         """Return the latest candidacy of each storing peer that is online."""
@@ -69,11 +76,12 @@ class Rivals:
 
     async def be_tried(self, own: Candidacy, host: str, ports: Mapping[str, int], *, is_urgent: bool) -> None:
         holders = holders_known_to(self._node.identity.id, own)
-        if not holders:  # during a vacancy nobody is known to be a neighbour, and the last verdict decides the rank
-            return
         neighbours = [peer for peer, each in self.peers().items() if each and holders & holders_known_to(peer, each)]
         params = TrialParams(host, tuple(ports.values()))
-        if self._trials.begin(seconds_since_boot(), (params, frozenset(neighbours)), is_urgent=is_urgent):
-            random.shuffle(neighbours)
-            closed = await ask_for_trial(self._node, neighbours, params)
-            self.closed_ports = {name: port for name, port in ports.items() if port in closed}
+        if not self._trials.begin(seconds_since_boot(), (params, frozenset(neighbours)), is_urgent=is_urgent):
+            return
+        random.shuffle(neighbours)
+        closed = await ask_for_trial(self._node, neighbours, params)
+        if closed is not None:
+            self._closed_ports = {name: port for name, port in ports.items() if port in closed}
+            self._tried_at = seconds_since_boot()

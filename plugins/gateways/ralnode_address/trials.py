@@ -31,8 +31,11 @@ _NEGOTIATE: Final = struct.pack("<4sH58x2H32x3H", _SMB2, 64, 36, 3, 0x202, 0x210
 """An SMB2 NEGOTIATE: a header of 64 bytes, and a request of 36 that offers three dialects. Any answer will do."""
 
 
-async def ask_for_trial(node: ControlAccess, neighbours: Sequence[NodeId], params: TrialParams) -> set[int]:
-    """Return the ports that two tries in a row found closed. The second comes from another neighbour if there is one."""
+async def ask_for_trial(node: ControlAccess, neighbours: Sequence[NodeId], params: TrialParams) -> set[int] | None:
+    """Return the ports that two tries in a row found closed. The second comes from another neighbour if there is one.
+
+    Return None if nobody could try.
+    """
     closed: set[int] | None = None
     for neighbour in 2 * list(neighbours[:_NEIGHBOURS_MAX]):
         with suppress(RalnodeError):
@@ -41,9 +44,9 @@ async def ask_for_trial(node: ControlAccess, neighbours: Sequence[NodeId], param
             if closed is not None:
                 return closed & found
             if not found:
-                break
+                return found
             closed = found
-    return set()
+    return None
 
 
 async def carry_out(params: TrialParams, networks: Networks) -> TrialAnswer:

@@ -3,13 +3,14 @@
 import asyncio
 from contextlib import closing
 from ipaddress import ip_network
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from waits import free_port
 
 from ralnode.api import RefusedError, UnavailableError
-from ralnode_address import trials
-from ralnode_address.messages import TrialParams
+from ralnode_address import rivals, trials
+from ralnode_address.messages import Candidacy, TrialParams
 from ralnode_address.networks import Networks
 
 NEIGHBOUR = Networks(ip_network("127.0.0.0/24"), {"lo": ("127.0.0.2",)})
@@ -63,8 +64,8 @@ async def test_a_machine_tries_only_a_few_ports_of_another_on_its_own_network(pa
         ([[SMB], []], set()),
         ([[]], set()),
         ([None, [PAGE], None, [PAGE]], {PAGE}),
-        ([None] * 4, set()),
-        ([[SMB], None, None, None], set()),
+        ([None] * 4, None),
+        ([[SMB], None, None, None], None),
     ],
 )
 async def test_a_port_is_closed_only_if_two_tries_say_so(replies, closed, monkeypatch):
@@ -76,3 +77,13 @@ async def test_a_port_is_closed_only_if_two_tries_say_so(replies, closed, monkey
     monkeypatch.setattr(trials, "send", send)
     assert await trials.ask_for_trial(None, [b"attic", b"cellar"], TrialParams("127.0.0.1", PORTS)) == closed
     assert not replies
+
+
+async def test_a_verdict_outlasts_a_takeover_but_a_machine_that_nobody_can_try_then_counts_as_fit(monkeypatch):
+    clock = Mock(return_value=0)
+    monkeypatch.setattr(rivals, "seconds_since_boot", clock)
+    monkeypatch.setattr(rivals, "ask_for_trial", AsyncMock(side_effect=[{SMB}, None, None]))
+    machine = rivals.Rivals(Mock(engine=Mock(live_storing=list)))
+    for clock.return_value, closed in ((0, {"SMB": SMB}), (20, {"SMB": SMB}), (40, {})):
+        await machine.be_tried(Candidacy(), "127.0.0.1", {"SMB": SMB}, is_urgent=False)
+        assert machine.closed_ports == closed

@@ -43,9 +43,9 @@ def check_all_entrances(pool):
         assert pool.run("desktop", s3) == "a note\n"
 
 
-def check_takeover(pool, holder, fault, began):
+def check_takeover(pool, holder, fault, began, seconds_max=TAKEOVER_SECONDS_MAX):
     seconds = pool.seconds_until(lambda: pool.machines_with_ip(pool.running - {holder}) and has_note(pool), began)
-    assert seconds <= TAKEOVER_SECONDS_MAX, f"{fault}: the takeover took {seconds:.0f} s\n{pool.explain()}"
+    assert seconds <= seconds_max, f"{fault}: the takeover took {seconds:.0f} s\n{pool.explain()}"
     check_all_entrances(pool)
     passed(f"after {fault}, another machine serves all four entrances at the address, in {seconds:.0f} s")
 

@@ -17,6 +17,8 @@ from services.guide_lab import PATIENCE_SECONDS
 
 CALM_SECONDS = 35
 """A holder that wrongly yields does so within this time."""
+HANDOVER_SECONDS_MAX = 45
+"""The time in which a holder that lives on must be found unfit and replaced."""
 WALL = "for port in 445 9070 9071 9080; do sudo ip rule {} ipproto 6 sport $port blackhole; done"
 SMALL_DISK = """sudo mkdir -p /small /var/lib/ralnode; sudo mount -t tmpfs -o size=20G small /small
     sudo mkdir /small/low /small/up /small/work
@@ -71,8 +73,9 @@ def firewall(pool, holder):
     assert "TCP port 445" in pool.says(holder, ADDRESS)
     began = time.monotonic()
     pool.run(holder, WALL.format("add"))
-    check_takeover(pool, holder, "a firewall on the holder and on one standby", began)
+    check_takeover(pool, holder, "a firewall on the holder and on one standby", began, HANDOVER_SECONDS_MAX)
     assert pool.wait_for_holder() == third
+    assert f"{walled} is no standby" in pool.says(holder, ADDRESS)
     assert f"because {third} serves what this machine does not" in events(pool, holder)
     pool.run(third, WALL.format("add"))
     pool.wait_for_words(holder, STATUS, f"is on {third}, which is unfit")
@@ -84,7 +87,7 @@ def firewall(pool, holder):
 def frozen_samba(pool, holder):
     began = time.monotonic()
     pool.run(holder, "sudo systemctl kill --signal STOP smbd")
-    check_takeover(pool, holder, "a frozen Samba", began)
+    check_takeover(pool, holder, "a frozen Samba", began, HANDOVER_SECONDS_MAX)
     pool.run(holder, "sudo systemctl kill --signal CONT smbd")
 
 
@@ -172,7 +175,7 @@ def full_holder(pool, holder):
     began = time.monotonic()
     fill_disk(pool, holder, writer)
     pool.run(writer, "sudo ralnode user remove lodger")
-    check_takeover(pool, holder, "a full disk", began)
+    check_takeover(pool, holder, "a full disk", began, HANDOVER_SECONDS_MAX)
     request = f"curl -s -o /dev/null -w '%{{http_code}}' -u 'lodger:{PASSWORD}' http://{IP}:9071/family/note"
     assert pool.run("desktop", request) == "401"
     make_room(pool, holder)

@@ -44,7 +44,8 @@ class Machine:
         self._tick_at = self._announce_at = self._trial_at = self.house.time + random.random()
         self._answers, self._asked_at, self._seen_at = {}, float("-inf"), {}
         self._closed_ports, self._caught_up_at, self._published = {}, None, None
-        self._cut_off_at, self._reached = float("-inf"), None
+        self._cut_off_at = self._tried_at = float("-inf")
+        self._reached = None
 
     @property
     def now(self):
@@ -122,11 +123,14 @@ class Machine:
         return sorted(live)
 
     def _be_tried(self):
+        if self.house.time < self._trial_at:
+            return
+        self._trial_at = self.house.time + (2 if self.election.is_unsettled else POLL_SECONDS)
         knows_holder = self.election.is_holder or self.sightings.claims(self.now)
-        if knows_holder and self.house.time >= self._trial_at:
-            self._trial_at = self.house.time + (2 if self.election.is_unsettled else POLL_SECONDS)
-            is_found = self.is_walled and any(each.is_awake and not each.obstacle for each in self.neighbours())
-            self._closed_ports = {PAGE: 9080, SMB: 445} if is_found else {}
+        if knows_holder and any(each.is_awake and not each.obstacle for each in self.neighbours()):
+            self._closed_ports, self._tried_at = {PAGE: 9080, SMB: 445} if self.is_walled else {}, self.house.time
+        elif self.house.time - self._tried_at >= 30:
+            self._closed_ports = {}
 
     def _announce(self):
         """Announce a change three times, and otherwise regularly or when a neighbour asks for a missed announcement."""
