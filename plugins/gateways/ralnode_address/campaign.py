@@ -90,6 +90,9 @@ class Campaign:
                 self.fault = str(error)
                 self._log_move(offer, self.election.withdraw(self.fault))
                 await asyncio.sleep(_RETRY_SECONDS)
+            except asyncio.CancelledError:
+                self._log_move(offer, self.election.withdraw("its node is stopping"))
+                raise
 
     async def _take_part(self, first_offer: Offer) -> None:
         """Listen and answer until this machine gives up the name, or is no longer a candidate for this seat."""

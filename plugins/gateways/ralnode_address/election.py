@@ -41,11 +41,21 @@ class Seniority(NamedTuple):
     It is fixed at the moment when the holder meets another, so both compare the same values and need no common clock.
     """
 
+    can_serve: bool
     has_lease: bool
     has_router: bool
     peer_count: int
     """The fewest peers with which the holder was in touch during the last seconds. An island has fewer."""
     tenure_seconds: int
+
+
+_SENIORITY_TEXTS: Final = (
+    "can serve",
+    "has the IP address",
+    "kept its router",
+    "kept more peers",
+    "has held it longer",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,12 +181,17 @@ class Election:
             return ""
         lease = view.own.lease
         if self.seniority is None:
+            can_serve = bool(standbys.merit_of(view.own, view.users).essentials)
             peer_count = min(count for _, count in self._peer_counts)
-            self.seniority = Seniority(lease.is_leased, not lease.is_cut_off, peer_count, round(tenure_seconds))
+            self.seniority = Seniority(
+                can_serve, lease.is_leased, not lease.is_cut_off, peer_count, round(tenure_seconds)
+            )
         for rival, claim in claims.items():
             name = view.names.get(rival, "another machine")
             if (claim.seniority, self._me) > (self.seniority, rival):  # of equals, the lower id stays
-                return f"{name} holds it too, and has been in touch with the network for longer"
+                pairs = zip(_SENIORITY_TEXTS, claim.seniority, self.seniority, strict=False)
+                advantage = next((text for text, theirs, ours in pairs if theirs > ours), "has the lower id")
+                return f"{name} holds it too, and {advantage}"
             answer = view.peers.get(rival)
             may_stay = answer is not None and answer.held_url and answer.lease.is_leased >= lease.is_leased
             if may_stay and not claim.seniority and claim.heard_at - self._met_at[rival] >= _DUEL_SECONDS_MAX:

@@ -35,6 +35,8 @@ ALARM_SECONDS: Final = 30.0
 """A fault of the address that lasts this long raises an alarm. A takeover needs less."""
 DOUBT_SECONDS_MAX: Final = 300.0
 """The time for which a machine that may lack recent changes leaves the name alone, in the hope that a peer returns."""
+_LINK_SECONDS: Final = 5.0
+"""The time for which a holder waits for its link to return. No standby claims the name that soon."""
 _EXPIRY_NOTICE: Final = timedelta(days=60)
 _FAILED_DISK: Final = (problems.DISK_GONE, problems.UNREADABLE)
 _REFUSES_CHANGES: Final = (*problems.DISK_KINDS, problems.NAMES_TOO_LARGE)
@@ -55,6 +57,7 @@ class AddressKeeper:
         self.drive = Drive()
         self.lease = LeaseState()
         self.networks = Networks()
+        self._networks_at = 0.0
         self.rivals = Rivals(node)
         self.campaign = Campaign(node, self.rivals, self._offer, self.candidacy)
         self.lock = asyncio.Lock()
@@ -120,7 +123,10 @@ class AddressKeeper:
         """Look up the addresses at which the LANs reach this machine's page."""
         host, port = self.page_listener()
         with suppress(OSError):  # the last addresses stay while the process is short of files
-            self.networks = await asyncio.to_thread(find_networks, host, pool_ip) if port else Networks()
+            found = await asyncio.to_thread(find_networks, host, pool_ip) if port else Networks()
+            may_be_brief = self.campaign.election.is_holder and found.family != self.networks.family
+            if not may_be_brief or seconds_since_boot() - self._networks_at >= _LINK_SECONDS:
+                self.networks, self._networks_at = found, seconds_since_boot()
         return self.networks
 
     @property
@@ -139,7 +145,7 @@ class AddressKeeper:
             "it keeps no copies for the pool": engine.me.laptop,
             "its page is off, or has a certificate of its own": not own_port,
             f"its page is at port {own_port} instead of {port}": own_port != port,
-            "its page is not open to a LAN; add a user, and check listen_host and the cable": not self.networks.family,
+            "its page is not open to a LAN; check the cable and listen_host, and add a user": not self.networks.family,
         }
         return next((text for text, applies in obstacles.items() if applies), "")
 
@@ -191,12 +197,13 @@ class AddressKeeper:
     def candidacy(self) -> Candidacy:
         obstacle = self._obstacle() or self.campaign.fault or ("" if self.is_holder else self._conflict())
         held_url = self.address.url if self.is_holder else ""
+        holders = {*self.campaign.heard_holders, self.campaign.election.suspect}
         return Candidacy(
             held_url,
             bool(self.keys.intermediate),
             obstacle,
             drive=self.drive,
-            heard_holders=tuple(sorted(holder.hex() for holder in self.campaign.heard_holders)),
+            heard_holders=tuple(sorted(holder.hex() for holder in holders if holder)),
             lease_obstacle=self.lease_obstacle(),
             lease=self.lease.report,
             ports=self._gateway_ports(),
@@ -248,7 +255,9 @@ class AddressKeeper:
             return f"multicast DNS does not pass between this machine and {holder.name}"
         candidacies = self.candidacies()
         holder_id = standbys.find_holder(candidacies)
-        if holder_id is None and not self.campaign.heard_holders:
+        if holder_id is None and self.campaign.heard_holders:
+            return f"a machine announces {name}, but does not answer this one; check its firewall and its cables"
+        if holder_id is None:
             doubt = self._doubt()
             return f"no machine answers for {name}" + (f"; {doubt}" if doubt else "")
         if not self.is_holder:

@@ -71,7 +71,7 @@ class Candidacy:
     drive: Drive | None = None
     """The state of its SMB shares; None if the node did not answer."""
     heard_holders: tuple[str, ...] = ()
-    """The ids, in hexadecimal, of the other holders that it hears on the family's network."""
+    """The ids, in hexadecimal, of the other holders that it hears, or has otherwise found, on the family's network."""
     lease_obstacle: str = ""
     """The reason why it cannot lease the pool's IP address, with the remedy; empty if it can, or if the pool has none."""
     lease: LeaseReport = LeaseReport()

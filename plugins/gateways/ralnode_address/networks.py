@@ -5,6 +5,7 @@ That is the network of the pool's IP address, or else the one with the default r
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Interface, IPv4Network, IPv6Interface, IPv6Network, ip_address, ip_interface
@@ -55,6 +56,13 @@ def lan_interfaces(bound_host: str = "") -> list[tuple[str, IPv4Interface | IPv6
     return [found[host] for host in hosts if host in found]
 
 
+def _is_source(own: IPv4Interface | IPv6Interface) -> bool:
+    """Tell whether the kernel sends to an address's network from that address. No packet is sent."""
+    other = next((host for host in own.network.hosts() if host != own.ip), own.ip)
+    with socket.socket(socket.AF_INET if own.version == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+        return not probe.connect_ex((str(other), 9)) and probe.getsockname()[0] == str(own.ip)
+
+
 def find_networks(bound_host: str, pool_ip: str) -> Networks:
     """Look up the networks of a listener. A device's IPv6 addresses count only if it has no IPv4. Raises OSError."""
     interfaces = lan_interfaces(bound_host)
@@ -65,6 +73,9 @@ def find_networks(bound_host: str, pool_ip: str) -> Networks:
         subnets.sort(key=lambda subnet: ip_address(pool_ip) not in subnet)
     linked = [(device, own) for device, own in interfaces if has_carrier(device)]
     if not any(own.network == subnets[0] for _, own in linked):
+        return Networks()
+    unplugged = [own for device, own in interfaces if (device, own) not in linked and own.network == subnets[0]]
+    if any(map(_is_source, unplugged)):  # a second card receives, but the kernel still answers through the first
         return Networks()
     linked.sort(key=lambda each: each[1].network != subnets[0])
     addresses: dict[str, tuple[str, ...]] = {}

@@ -204,6 +204,17 @@ def test_a_standby_that_hears_no_multicast_still_takes_over_from_a_holder_behind
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("has_ip", [False, True])
+def test_a_holder_whose_firewall_also_drops_multicast_yields_for_good(seed, has_ip):
+    house = House(seed, 3, has_ip=has_ip)
+    walled = house.settle()[0]
+    walled.is_walled = walled.is_deaf = True
+    house.run(300)
+    (holder,) = house.holders()
+    assert holder is not walled and all(move.is_claim for move in house.moves if move.machine is holder)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
 def test_a_fault_of_a_few_seconds_moves_nothing(seed):
     house = House(seed, 2)
     holder, _ = house.settle()

@@ -73,6 +73,16 @@ def test_the_family_is_on_the_network_of_the_pools_address_or_else_of_the_defaul
     assert find_networks("", "192.168.1.250") == Networks()
 
 
+@pytest.mark.parametrize("has_stale_route", [False, True])
+def test_a_second_card_replaces_an_unplugged_one_only_if_the_kernel_sends_through_it(
+    adapters, monkeypatch, has_stale_route
+):
+    add_card(adapters, "eth1", "192.168.1.21")
+    monkeypatch.setattr(networks, "has_carrier", lambda device: device != "eth0")
+    monkeypatch.setattr(networks, "_is_source", lambda _own: has_stale_route)
+    assert find_networks("", "192.168.1.250").family_host == ("" if has_stale_route else "192.168.1.21")
+
+
 def test_the_lease_stays_on_its_card_when_a_better_one_joins_the_network(adapters):
     add_card(adapters, "eth1", "192.168.1.21")
     assert subnet.find_device(IPv4Address("192.168.1.251"), may_be_here=True) == "eth0"

@@ -84,6 +84,32 @@ def firewall(pool, holder):
     passed("among machines that all admit nobody the address stays, and the status says so")
 
 
+def closed_machine(pool, holder):
+    began = time.monotonic()
+    pool.run(holder, WALL.format("add"))
+    pool.switch(f"bridge link set dev to-{holder} mcast_flood off")
+    check_takeover(pool, holder, "a firewall that also drops multicast", began, HANDOVER_SECONDS_MAX)
+    session = Session(pool)
+    time.sleep(2 * CALM_SECONDS)
+    session.check_unbroken()
+    pool.run(holder, WALL.format("delete"))
+    pool.switch(f"bridge link set dev to-{holder} mcast_flood on")
+
+
+def loose_cable(pool, holder):
+    session = Session(pool)
+    pool.switch(f"ip link set to-{holder} down; sleep 2; ip link set to-{holder} up; sleep 15")
+    session.check_unbroken()
+    passed("a link that drops for two seconds moves nothing")
+    pool.switch(f"ip link add second type veth peer name eth1 netns {pid_of(pool, holder)}")
+    pool.switch("ip link set second master 192.168.1 up")
+    pool.run(holder, "sudo ip address add 192.168.1.77/24 dev eth1; sudo ip link set eth1 up; sleep 3")
+    began = time.monotonic()
+    pool.switch(f"ip link set to-{holder} down")
+    check_takeover(pool, holder, "a pulled cable whose routes outrank a second card's", began)
+    pool.switch(f"ip link delete second; ip link set to-{holder} up")
+
+
 def frozen_samba(pool, holder):
     began = time.monotonic()
     pool.run(holder, "sudo systemctl kill --signal STOP smbd")
@@ -201,7 +227,17 @@ def wrong_clock(pool, holder):
     pool.run(third, "sudo systemctl start ralnode")
 
 
-TRIALS = (firewall, frozen_samba, direct_cable, island, full_standby, full_holder, wrong_clock)
+TRIALS = (
+    firewall,
+    closed_machine,
+    loose_cable,
+    frozen_samba,
+    direct_cable,
+    island,
+    full_standby,
+    full_holder,
+    wrong_clock,
+)
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@ from ralnode_address.election import ANNOUNCE_SECONDS, Election, View
 from ralnode_address.messages import PAGE, SMB, Candidacy, LeaseReport
 from ralnode_address.rivals import POLL_SECONDS, Schedule
 from ralnode_address.sightings import Claim, Sightings
+from ralnode_address.standbys import holders_known_to
 
 STEP_SECONDS = 0.25
 GOSSIP_SECONDS = 5.0
@@ -73,7 +74,9 @@ class Machine:
             held_url="http://home.local/" if election.is_holder else "",
             obstacle=self.obstacle,
             drive=Drive(True, users=self.users),
-            heard_holders=tuple(sorted(each.hex() for each in self.sightings.claims(self.now))),
+            heard_holders=tuple(
+                sorted(each.hex() for each in {*self.sightings.claims(self.now), election.suspect} if each)
+            ),
             lease=LeaseReport("", is_leased, "", self.name, is_cut_off=house.time - self._cut_off_at < 10),
             closed_ports=self._closed_ports,
             unfitness=self.unfitness,
@@ -126,8 +129,9 @@ class Machine:
         if self.house.time < self._trial_at:
             return
         self._trial_at = self.house.time + (2 if self.election.is_unsettled else POLL_SECONDS)
-        knows_holder = self.election.is_holder or self.sightings.claims(self.now)
-        if knows_holder and any(each.is_awake and not each.obstacle for each in self.neighbours()):
+        holders = holders_known_to(self.id, self.candidacy())
+        awake = [each for each in self.neighbours() if each.is_awake and not each.obstacle]
+        if any(holders & holders_known_to(each.id, each.candidacy()) for each in awake):
             self._closed_ports, self._tried_at = {PAGE: 9080, SMB: 445} if self.is_walled else {}, self.house.time
         elif self.house.time - self._tried_at >= 30:
             self._closed_ports = {}

@@ -110,7 +110,7 @@ class Lease:
     def _follow(self, is_holder: bool | None) -> None:
         if is_holder is False or self._has_run_out():
             self.release()
-        device = find_device(self._ip, may_be_here=self._link is not None, present_device=self._device)
+        device = find_device(self._ip, may_be_here=bool(self._link), present_device=self._device if self._link else "")
         if device != self._device:
             self.release()
             self._device = device

@@ -23,8 +23,8 @@ def parse_ip(text: str) -> IPv4Address:
 def find_device(ip: IPv4Address, *, may_be_here: bool, present_device: str = "") -> str:
     """Return the LAN device whose subnet has the address. Raises RefusedError, whose text names the address.
 
-    `may_be_here` says that this machine may have the address already, because it is leased. `present_device` is
-    kept while it has a link, although another card on the same network may be the better connection.
+    `may_be_here` says that this machine may have the address already, because it is leased. `present_device` has
+    that lease. It keeps it unless it has no link while another card on the same network has one.
     """
     interfaces = lan_interfaces()
     matching = [(device, own) for device, own in interfaces if ip in own.network]
@@ -39,7 +39,7 @@ def find_device(ip: IPv4Address, *, may_be_here: bool, present_device: str = "")
     is_fixed = any(each.ip == ip for _, each in interfaces)
     if is_fixed or (not may_be_here and ip in own_addresses()):
         raise RefusedError(f"{ip} is an address of this machine itself")
-    if not has_carrier(device):
+    if not (has_carrier(device) or device == present_device):
         raise RefusedError(f"{ip} belongs on {device}, which has no link")
     return device
 

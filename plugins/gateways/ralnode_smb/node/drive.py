@@ -63,7 +63,7 @@ class DriveMonitor:
     async def describe(self, *, needs_all_addresses: bool) -> Drive:
         servers = await self.servers()
         if self._node.identity.id.hex() not in servers:
-            return Drive(bool(servers), "SMB is not enabled; run `sudo ralnode smb enable` there")
+            return Drive(bool(servers), "SMB is not enabled; run `sudo ralnode install --standby` there")
         closed_because = await self._why_closed(needs_all_addresses=needs_all_addresses)
         return Drive(True, closed_because, self.report.users, self.report.conflict, self.report.refused_ip)
 
