@@ -140,6 +140,9 @@ class FakeEngine:
     def author_of(self, root: Root) -> Peer | None:
         return None if self.author is None else self.peer(self.author)
 
+    def locked_names(self) -> set[str]:
+        return set()
+
     def names_of_absent(self, keys: Keys) -> list[str]:
         away = {node for key in keys.tolist() for node in self.planned.get(key, []) if node in self.dead}
         return sorted({ANN: "ann", BOB: "bob"}[node] for node in away)

@@ -146,7 +146,7 @@ def values_of(hint, name=""):
     """Return a strategy for values of a type. Most are plausible, so that a request gets past the first checks."""
     if dataclasses.is_dataclass(hint):
         return st.builds(hint, **{key: values_of(each, key) for key, each in get_type_hints(hint).items()})
-    if hint in (Attributes | None, messages.Anchor | None):
+    if hint in (Attributes | None, messages.Anchor | None, messages.Unfinished | None):
         return st.none() | values_of(get_args(hint)[0])
     if get_origin(hint) is tuple:
         return st.lists(values_of(get_args(hint)[0]), max_size=2).map(tuple)

@@ -62,8 +62,7 @@ def set_up(pool):
         pool.run(machine, f"{SET_ADDRESS}; sudo ralnode smb enable")
     pool.set_password()
     pool.secret = pool.run("nas", "sudo ralnode key add reader --scope read --json | jq -j .token")
-    pool.wait_until_all_stand_by()
-    assert not smb(pool, "put note").returncode
+    wait_for(lambda: not smb(pool, "put note").returncode, explain=pool.explain, pause_seconds=1)
 
 
 def firewall(pool, holder):

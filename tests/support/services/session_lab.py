@@ -59,6 +59,7 @@ def set_up(pool):
     pool.on_all(f"{SET_ADDRESS}; sudo ralnode smb enable")
     pool.set_password()
     pool.run("desktop", f"head -c {WHOLE_BYTES} /dev/urandom >whole; echo old >old")
+    wait_for(lambda: "blocks available" in smb(pool, "ls"), explain=pool.explain, pause_seconds=1)
 
 
 def check_broken_copies(pool, holder, folder, *, has_carrier, absence_seconds, renamed=None):

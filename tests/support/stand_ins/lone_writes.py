@@ -69,6 +69,7 @@ def lone_writes(storage, index, names=None):
         unrestricted_offer_bytes=lambda usage: usage.room_bytes,
         me=NodeInfo(bytes(32), "lone", 0),
         is_away=lambda: False,
+        locked_names=set,
     )
     return WritePath(
         storage=storage, index=index, engine=engine, namespace_db=names, finder=None, guard=GcGuard(), trash=NoTrash(),
