@@ -204,9 +204,12 @@ class Responder(RecordUpdateListener):
         self.sightings.note_member_addresses(listed.decode(errors="replace").split(","), now)
         if values.get(b"seniority-by") != self._tag(node, b"seniority " + seniority):
             seniority = b""
-        if node != self._identity.id:
-            claim = Claim(now, tuple(int(each) for each in seniority.split() if each.isdigit()))
-            self.sightings.note_claim(node, claim if record.ttl else None)
+        if not record.ttl:
+            self.sightings.note_goodbye(node, now)
+        elif node != self._identity.id:
+            self.sightings.note_claim(
+                node, Claim(now, tuple(int(each) for each in seniority.split() if each.isdigit()))
+            )
 
     def _tag(self, node: NodeId, text: bytes) -> bytes:
         return self._identity.derive("address-v1", node + text, 16).hex().encode()

@@ -9,6 +9,8 @@ from ralnode.api import NodeId
 
 SILENCE_SECONDS: Final = 8.0
 """A holder or a stranger that was not heard for this long has gone."""
+_ECHO_SECONDS: Final = 2.0
+"""The time after a goodbye in which a claim is ignored. Multicast DNS delays some answers by more than a second."""
 _CONFLICT_SECONDS: Final = 10.0
 """A stranger must answer for this long to raise an alarm. A member looks like one for a moment during `rotate`."""
 _MEMORY_SECONDS: Final = 20.0
@@ -30,15 +32,18 @@ class Sightings:
 
     def __init__(self) -> None:
         self._claims: dict[NodeId, Claim] = {}
+        self._goodbyes: dict[NodeId, float] = {}
         self._member_addresses: dict[str, float] = {}
         self._other_addresses: dict[str, tuple[float, float]] = {}
         """The first and the last time of each address that no member has claimed."""
 
-    def note_claim(self, node: NodeId, claim: Claim | None) -> None:
-        """Note another member's claim, or with None its goodbye."""
-        self._claims.pop(node, None)
-        if claim is not None:
+    def note_claim(self, node: NodeId, claim: Claim) -> None:
+        if claim.heard_at - self._goodbyes.get(node, float("-inf")) >= _ECHO_SECONDS:
             self._claims[node] = claim
+
+    def note_goodbye(self, node: NodeId, now: float) -> None:
+        self._claims.pop(node, None)
+        self._goodbyes[node] = now
 
     def note_member_addresses(self, addresses: Iterable[str], now: float) -> None:
         for address in addresses:

@@ -9,7 +9,7 @@ from stand_ins.election_house import STEP_SECONDS, USERS, House
 
 from ralnode_address.election import Election, View
 from ralnode_address.messages import Candidacy
-from ralnode_address.sightings import Claim
+from ralnode_address.sightings import Claim, Sightings
 
 RUNS = int(os.environ.get("RALNODE_ELECTION_RUNS", "24"))
 VACANCY_SECONDS_MAX = 30
@@ -155,6 +155,7 @@ def test_a_holder_yields_once_to_a_standby_with_more_users_even_if_its_goodbye_i
     holder.users = ("anna",)
     while not house.moves:
         house.run(STEP_SECONDS)
+    standby.sightings = Sightings()
     standby.sightings.note_claim(holder.id, Claim(standby.now))
     house.run(120)
     assert [(move.machine, move.is_claim) for move in house.moves] == [(holder, False), (standby, True)]
@@ -222,6 +223,14 @@ def test_a_fault_of_a_few_seconds_moves_nothing(seed):
         holder.unfitness = unfitness
         house.run(seconds)
     assert not house.moves
+
+
+def test_an_answer_that_arrives_just_after_a_goodbye_does_not_delay_the_successor():
+    heard = Sightings()
+    heard.note_goodbye(b"a", 10)
+    for now, holders in ((10.5, []), (13, [b"a"])):
+        heard.note_claim(b"a", Claim(now))
+        assert list(heard.claims(now)) == holders
 
 
 @pytest.mark.parametrize("obstacle", [{"has_stranger": True}, {"is_caught_up": False}, {}])

@@ -154,7 +154,10 @@ class Machine:
     def _multicast(self, claim):
         for each in self.neighbours():
             if each.is_awake and not (each.obstacle or each.is_deaf) and self.house.random.random() >= self.house.loss:
-                each.sightings.note_claim(self.id, claim and claim._replace(heard_at=each.now))
+                if claim is None:
+                    each.sightings.note_goodbye(self.id, each.now)
+                else:
+                    each.sightings.note_claim(self.id, claim._replace(heard_at=each.now))
 
 
 class House:
