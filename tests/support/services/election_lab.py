@@ -147,17 +147,17 @@ def island(pool, holder):
 
     def visit(machine, holder):
         session = Session(pool)
-        pool.switch(f"ip link set to-{machine} master 192.168.1")
+        pool.switch(f"ip link set to-{machine} master 192.168.1 arp on")
         assert pool.wait_until_all_stand_by() == holder
         session.check_unbroken()
 
     for machine in others(holder):
-        pool.switch(f"ip link set to-{machine} nomaster")
+        pool.switch(f"ip link set to-{machine} nomaster arp off")  # or the router answers
         pool.wait_for_holder([machine])
         visit(machine, holder)
     passed("a standby returns from its island, and a session at the address does not notice")
     standby, third = others(holder)
-    pool.switch(f"ip link set to-{third} down; ip link set to-{holder} nomaster arp off")  # or the router answers
+    pool.switch(f"ip link set to-{third} down; ip link set to-{holder} nomaster arp off")
     pool.wait_for_holder([standby])
     wait_for(lambda: has_note(pool))
     session = Session(pool)

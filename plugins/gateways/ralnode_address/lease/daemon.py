@@ -151,12 +151,13 @@ class Lease:
         self._round_count += 1
         if link.unanswered_count >= _UNANSWERED_MAX:
             self._cut_off_at = seconds_since_boot()
-        is_due = self._round_count < _ANNOUNCE_ROUNDS or self._round_count % _ANNOUNCE_ROUNDS == 0
+        is_due = self._round_count % _ANNOUNCE_ROUNDS == 0
         if is_due or link.unanswered_count:
             link.route = find_route_to_router(link.device, self._ip)
             link.probe()
         occupant = link.listen(_REPLY_SECONDS)
-        if is_due and may_renew and not (occupant or self._has_run_out()):
+        is_island = link.unanswered_count and self._round_count > _ANNOUNCE_ROUNDS
+        if is_due and may_renew and not (is_island or occupant or self._has_run_out()):
             link.announce()
         occupant = occupant or link.listen(_POLL_SECONDS - _REPLY_SECONDS)
         if occupant:
@@ -173,7 +174,7 @@ class Lease:
             self._give_way(occupant)
         else:
             self._note_occupant(occupant)
-            self._round_count = 0  # the next rounds probe, and announce as soon as the other has gone
+            self._round_count = _ANNOUNCE_ROUNDS - 1  # the next round probes, and announces if the other has gone
             link.drain(_POLL_SECONDS)
 
     def _renew(self) -> None:
