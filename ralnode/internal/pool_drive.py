@@ -12,6 +12,8 @@ from typing import Final, Protocol, runtime_checkable
 ADDRESS_OWNER: Final = "address"
 """The owner of the pool settings `name` and `ip`; see ralnode_address/record.py."""
 SMB_PORT: Final = 445
+REFUSAL_SECONDS: Final = 600.0
+"""The time for which a write mark outlasts its writer. Clients reconnect within a few minutes, or give up."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,9 +37,9 @@ def name_gives(pool):
 def check_all_entrances(pool):
     for host in (IP, "ralnode.local"):
         assert has_note(pool, host)
-        assert pool.run("desktop", f"curl -fs http://{host}:9080/healthz") == "ok\n"
-        assert pool.run("desktop", f"curl -fs -u 'parent:{PASSWORD}' http://{host}:9071/family/note") == "a note\n"
-        s3 = f"curl -fs --aws-sigv4 aws:amz:ralnode:s3 -u 'reader:{pool.secret}' http://{host}:9070/family/note"
+        assert pool.run("desktop", f"curl -fsS http://{host}:9080/healthz") == "ok\n"
+        assert pool.run("desktop", f"curl -fsS -u 'parent:{PASSWORD}' http://{host}:9071/family/note") == "a note\n"
+        s3 = f"curl -fsS --aws-sigv4 aws:amz:ralnode:s3 -u 'reader:{pool.secret}' http://{host}:9070/family/note"
         assert pool.run("desktop", s3) == "a note\n"
 
 
@@ -148,7 +148,7 @@ def stopped_samba(pool, holder):
     pool.wait_for_words(holder, STATUS, NO_STANDBY)
     time.sleep(15)  # a holder that wrongly yields does so within this time
     assert pool.machines_with_ip() == [holder]
-    assert pool.run("desktop", f"curl -fs http://{IP}:9080/healthz") == "ok\n"
+    assert pool.run("desktop", f"curl -fsS http://{IP}:9080/healthz") == "ok\n"
     passed("a holder without shares keeps serving the page while no other machine is ready")
     pool.on_all("sudo systemctl start smbd")
 
@@ -235,7 +235,7 @@ def other_share_names(pool, holder):
     remedy = re.search(r"run `(sudo ralnode smb disable.*?)` there", pool.says(holder, ADDRESS))[1]
     pool.on_all("sudo systemctl stop ralnode", (holder, third))
     wait_for(lambda: pool.machines_with_ip() == [odd], TAKEOVER_SECONDS_MAX, explain=pool.explain)
-    assert pool.run("desktop", f"curl -fs http://{IP}:9080/healthz") == "ok\n"
+    assert pool.run("desktop", f"curl -fsS http://{IP}:9080/healthz") == "ok\n"
     assert not has_note(pool) and has_note(pool, MACHINES[odd])
     passed("a machine whose share names differ serves the page at the address, and SMB only at its own")
     pool.on_all("sudo systemctl start ralnode", (holder, third))

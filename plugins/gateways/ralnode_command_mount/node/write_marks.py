@@ -27,10 +27,9 @@ from ralnode.control.commands import registry
 from ralnode.control.commands.lookup import find_node
 from ralnode.dag.cid import peer_id
 from ralnode.internal.extension import NodeAccess
-from ralnode.internal.pool_drive import ADDRESS_OWNER
+from ralnode.internal.pool_drive import ADDRESS_OWNER, REFUSAL_SECONDS
 from ralnode.namespace.model.rows import folders_above
 from ralnode.util.ticks import next_tick
-from ralnode_command_mount.messages import REFUSAL_SECONDS
 
 OWNER: Final = "smb-writes"
 _EXPIRY_POLL_SECONDS: Final = 15.0
