@@ -12,7 +12,7 @@ from typing import Annotated, Final
 
 import typer
 
-from ralnode.api import LocalError, UnavailableError
+from ralnode.api import LocalError, PeerError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.confirmation import Yes, confirm_risk
 from ralnode.cli.context import global_options, node_client
@@ -71,7 +71,7 @@ def _wait_until_silent(client: NodeClient) -> None:
     A node that still answers at the deadline may have been started again, so that is no error.
     """
     deadline = time.monotonic() + GONE_SECONDS_MAX
-    with suppress(UnavailableError):
+    with suppress(UnavailableError, PeerError):  # a node that ends during a question breaks it off
         while time.monotonic() < deadline:
             client.command("nodes")
             time.sleep(_POLL_SECONDS)
