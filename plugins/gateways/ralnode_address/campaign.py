@@ -38,7 +38,7 @@ class Offer(NamedTuple):
 
     @property
     def seat(self) -> object:
-        """What is being elected. Everything else in an offer may change while the holder stays."""
+        """The name, the port and the family's network. A change of these starts a new election; no other change does."""
         return (self.name, self.port, self.networks.family)
 
 
