@@ -124,7 +124,8 @@
     if (method === "dialog" || !isOurs(url)) return;
     event.preventDefault();
     if (sendingForms.has(form)) return;
-    const fields = new URLSearchParams(new FormData(form, submitter));
+    const fields = new URLSearchParams(new FormData(form));
+    if (submitter?.name) fields.append(submitter.name, submitter.value); // FormData adds it only since Safari 16.4
     staysHere = "stays" in form.dataset || (dialog.contains(form) && staysHere);
     if (method !== "post") {
       url.search = fields;

@@ -86,7 +86,7 @@
       form.append(Object.assign(document.createElement("input"), { type: "hidden", name, value }));
     }
     document.body.append(form);
-    form.requestSubmit();
+    form.appendChild(document.createElement("button")).click(); // Safari 15 has no requestSubmit
     form.remove();
     endDrag();
   });
