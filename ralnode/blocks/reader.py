@@ -24,7 +24,6 @@ from ralnode.blocks.read_ahead import ReadAhead
 from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.blocks.withheld import refuse_withheld
 from ralnode.core.config.parsing import suggest
-from ralnode.core.times import parse_time
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import Get, drive, stream
 from ralnode.dag.errors import DagError, MissingBlockError, PathError
@@ -41,6 +40,7 @@ from ralnode.namespace.renames.whereabouts import present_path_of
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
 from ralnode.text.past_text import name_nearest
+from ralnode.text.times import parse_time
 from ralnode.util.filenames import escape_typed, unescape_name
 
 _PAGE: Final = 1000

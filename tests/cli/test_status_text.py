@@ -18,9 +18,9 @@ from ralnode.cli.console import console as standard_output
 from ralnode.cli.render import files, status
 from ralnode.cli.render.nodes import table as node_table
 from ralnode.cli.text import format_time
-from ralnode.core.times import parse_time
 from ralnode.engine.health.status_builder import with_problems
 from ralnode.protocol.adds import AddedAnswer
+from ralnode.text.times import parse_time
 
 HOUR_MS = 3_600_000
 STATUS = ClusterStatus("", Health.HEALTHY, "id", "g", "p", "", True, (), (), 0, 0, None, (), 100 * HOUR_MS, "1")

@@ -10,7 +10,7 @@ from ralnode.api import NotFoundError, UsageError
 from ralnode.api.finding import Search
 from ralnode.cli.context import global_options
 from ralnode.cli.paged_results import long_line, short_line, show_found
-from ralnode.core.times import parse_time
+from ralnode.text.times import parse_time
 from ralnode.util.quantities import parse_size
 from ralnode.util.wall_clock import wall_ms
 

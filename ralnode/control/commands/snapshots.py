@@ -19,7 +19,6 @@ from ralnode.control.access import ControlAccess
 from ralnode.control.commands.copy_survey import wait_for_files
 from ralnode.control.commands.declaration import command
 from ralnode.core.clock import clock
-from ralnode.core.times import parse_time
 from ralnode.engine.cluster.features import SNAPSHOTS
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import check_not_hidden
@@ -38,6 +37,7 @@ from ralnode.protocol.snapshots import (
     SnapshotParams,
     SnapshotsAnswer,
 )
+from ralnode.text.times import parse_time
 from ralnode.util.phrases import counted, join_words
 
 _NAME: Final = re.compile(r"[^\W_][\w.-]{0,63}")

@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING, Final
 
 from ralnode.api import NotFoundError, RefusedError, UsageError
 from ralnode.api.access import FULL_CONTROL, Grant, Right, User
-from ralnode.core.times import parse_time
 from ralnode.dag import cid
 from ralnode.namespace.model.encodings import USERS
 from ralnode.namespace.model.moved_rights import delete_row, put_row, rows_in_force
 from ralnode.namespace.model.rows import decode_facts
 from ralnode.namespace.model.table import Table
+from ralnode.text.times import parse_time
 from ralnode.util.folders import joined
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from time import tzset
 import pytest
 
 from ralnode.api import NotFoundError
-from ralnode.core.times import parse_time
+from ralnode.text.times import parse_time
 
 NOW = datetime(2026, 12, 17, 15, 30)
 
