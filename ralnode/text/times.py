@@ -28,9 +28,9 @@ _DAY_AND_CLOCK: Final = re.compile(
 _FRACTION_WITHOUT_SECONDS: Final = re.compile(r"(?<!\d\d:\d\d:\d\d)(?<!\d{6})[.,]")
 
 
-def parse_time(text: str, now_ms: int, *, may_be_name: bool = True) -> int:
-    """Return Unix milliseconds. A day, a minute or a second means its end, by this machine's time zone. A full hour
-    without seconds means exactly that instant, since folders are whole then.
+def parse_time(text: str, now_ms: int, *, may_be_name: bool = True, zone: tzinfo | None = None) -> int:
+    """Return Unix milliseconds. A day, a minute or a second means its end, in `zone` or else in this machine's time
+    zone. A full hour without seconds means exactly that instant, since folders are whole then.
 
     Raises NotFoundError, since the text was usually not part of a name either.
     """
@@ -39,7 +39,7 @@ def parse_time(text: str, now_ms: int, *, may_be_name: bool = True) -> int:
         _refuse_ambiguous_age(text)
         for read in (_time_ago, _calendar_time, _iso_time):
             with suppress(ValueError, OverflowError, OSError):
-                return read(phrase, now_ms)
+                return read(phrase, now_ms, zone)
     denial = "neither part of a name nor" if may_be_name else "not"
     raise NotFoundError(
         f"{text[:_TEXT_MAX]!r} is {denial} a time. Times are yesterday, 14:30, 2026-12-01, 2026-12-01T14:30, 3h or 2d"
@@ -56,17 +56,18 @@ def _refuse_ambiguous_age(text: str) -> None:
             raise NotFoundError(str(error)) from None
 
 
-def _time_ago(phrase: str, now_ms: int) -> int:
+def _time_ago(phrase: str, now_ms: int, _zone: tzinfo | None) -> int:
     if phrase in ("now", "just now"):
         return now_ms
     duration = re.sub(r"^(an?|one|last) ", "1 ", phrase.removesuffix(" ago"))
     return max(0, now_ms - round(parse_duration(duration) * 1000))
 
 
-def _calendar_time(phrase: str, now_ms: int) -> int:
+def _calendar_time(phrase: str, now_ms: int, zone: tzinfo | None) -> int:
     rest = re.sub(r" ?(utc|gmt)$", "", phrase)
     is_from_file_name = _IN_FILE_NAME.fullmatch(phrase) is not None
-    zone = UTC if rest != phrase or is_from_file_name else None
+    if rest != phrase or is_from_file_name:
+        zone = UTC
     now = datetime.fromtimestamp(now_ms / 1000, zone)
     found = _DAY_AND_CLOCK.fullmatch(rest)
     if found is None:
@@ -118,9 +119,10 @@ def _day(phrase: str, today: date) -> date:
     return date.fromisoformat(phrase.upper())
 
 
-def _iso_time(phrase: str, _now_ms: int) -> int:
+def _iso_time(phrase: str, _now_ms: int, zone: tzinfo | None) -> int:
     """Read an exact instant, as programs write it."""
     if _FRACTION_WITHOUT_SECONDS.search(phrase):  # Python would read 20.15 as 0.15 seconds after 20:00
         raise ValueError("only seconds have a fraction")
     instant = re.sub(r" (?=[+-]\d)", "", re.sub(r" ?(utc|gmt)$", "z", phrase))
-    return round(datetime.fromisoformat(instant.upper()).timestamp() * 1000)
+    moment = datetime.fromisoformat(instant.upper())
+    return round(moment.replace(tzinfo=moment.tzinfo or zone).timestamp() * 1000)

@@ -33,8 +33,9 @@ from ralnode_ui_web.past_views import past_warnings, show_moments
 from ralnode_ui_web.replies import Replies, Views, error_reply_of, go_to, node_of
 from ralnode_ui_web.selection_views import SelectionViews
 from ralnode_ui_web.status_views import StatusViews
-from ralnode_ui_web.text_format import address, clock, sentence, zone_name
+from ralnode_ui_web.text_format import address, sentence
 from ralnode_ui_web.trash_views import TrashViews, read_trash
+from ralnode_ui_web.zones import clock
 
 
 class Files(Views):
@@ -93,9 +94,7 @@ class Files(Views):
         try:
             query, first = await locate_past(request, query)
         except NotFoundError as error:
-            response = self._tab(
-                request, "past.html", query, listed=None, problem=sentence(str(error)), zone=zone_name()
-            )
+            response = self._tab(request, "past.html", query, listed=None, problem=sentence(str(error)))
             log_refusal(404, str(error))
             response.status_code = 404
             return response
@@ -104,7 +103,7 @@ class Files(Views):
         assert query.time_ms is not None
         return self._tab(
             request, "past.html", query, listed=await read_page(request, query, self._files_shown),
-            moment=f"{clock(query.time_ms)} {zone_name(query.time_ms)}", past=first.past,
+            moment=clock(query.time_ms), past=first.past,
             doubts=past_warnings(self._node, query.path, query.time_ms),
             later_count=await node_of(request).tree.count_later(query.path, query.time_ms) if query.path else 0,
         )  # fmt: skip

@@ -7,6 +7,7 @@ page, and then streams those that change.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from datetime import tzinfo
 from typing import Final, NamedTuple, TypeAlias
 
 from markupsafe import Markup, escape
@@ -34,6 +35,7 @@ class View(NamedTuple):
     """The top-level name that contains the open folder, or "" at the top. On a machine's page, the id of its node."""
     may_change: bool = False
     may_read_all: bool = False
+    zone: tzinfo | None = None
 
 
 class SentFragments:

@@ -35,6 +35,7 @@ from ralnode_ui_web.logged_targets import logged_target
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
 from ralnode_ui_web.route_rights import Need, must_wait, need_of_request
 from ralnode_ui_web.visitors import Authenticator, Visitor
+from ralnode_ui_web.zones import adopt_zone
 
 HEADERS: Final = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self'; "
@@ -189,6 +190,7 @@ class Guard:
         request = Request(scope)
         request.state.who = Visitor("somebody", "")
         request.state.form = Form()
+        adopt_zone(request.cookies)
         is_write = request.method not in _SAFE or scope["path"] in _UPLOADS  # an upload asks first whether it fits
         note_target(partial(logged_target, self._routes, request), is_write=is_write)
         try:

@@ -17,6 +17,7 @@ from ralnode.api.ordering import STEP_ENTRIES, SortedListing, sort_lines, with_t
 from ralnode.api.tree_answers import ListingLine
 from ralnode_ui_web.filelist import Page, Query, page_of, row_of
 from ralnode_ui_web.replies import node_of
+from ralnode_ui_web.zones import as_instant
 
 _CALENDAR_MS: Final = range(-62_135_510_400_000, 253_402_214_400_000)
 """The Unix times that can be shown as dates: the years 1 to 9999, less a day at each end for time zones."""
@@ -31,7 +32,7 @@ async def locate_past(request: Request, query: Query) -> tuple[Query, FoundPage]
     """Return the query with its time resolved, and the first entry of that time. Raises NotFoundError if nothing is
     kept from then, and UsageError for an invalid time.
     """
-    page = await node_of(request).tree.find(f"{query.path}@{query.at}", Search(depth=1), "", 1)
+    page = await node_of(request).tree.find(f"{query.path}@{as_instant(query.at)}", Search(depth=1), "", 1)
     is_path = page.path.count("@") != query.path.count("@") or "/" in query.at
     if page.time_unix_ms is None or page.time_unix_ms not in _CALENDAR_MS or is_path:
         raise UsageError(f"{query.at!r} is not a time. Write it like 2026-12-01")

@@ -29,7 +29,8 @@ from ralnode_ui_web.room import room
 from ralnode_ui_web.static_files import static_url
 from ralnode_ui_web.survey import LATEST_FILES, SPACE, Survey
 from ralnode_ui_web.templating import Templates
-from ralnode_ui_web.text_format import address, as_typed, clock, day, iso, marked, quoted, version
+from ralnode_ui_web.text_format import address, as_typed, marked, quoted, version
+from ralnode_ui_web.zones import clock, day, iso, offset_minutes, rezoned, zone_name
 
 _ICONS: Final = {
     Health.MOVING: "repairing",
@@ -124,11 +125,11 @@ def make_templates(**functions: Callable[..., object]) -> Templates:
     filters: dict[str, Callable[..., object]] = {
         "size": format_size, "counted": counted, "clock": clock, "day": day, "iso": iso, "moved": moved, "marked": marked,
         "quoted": quoted, "keep": format_keep, "quota_use": format_quota_use, "change": format_change, "duration": format_duration,
-        "listed": listed, "as_typed": as_typed,
+        "listed": listed, "as_typed": as_typed, "rezoned": rezoned,
     }  # fmt: skip
     own_functions: dict[str, Callable[..., object]] = {
         "address": address, "version": version, "help_link": help_link, "static": static_url, "icon_of": icon_of,
-        "grid_cells": grid_cells, "instant": format_instant,
+        "grid_cells": grid_cells, "instant": format_instant, "zone_name": zone_name, "offset_minutes": offset_minutes,
     }  # fmt: skip
     return Templates(filters, own_functions | functions)
 

@@ -17,7 +17,8 @@ from ralnode.text.past_text import describe_past, describe_unheard
 from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.filelist import Query
 from ralnode_ui_web.replies import Replies, node_of, safe_path, status_of
-from ralnode_ui_web.text_format import address, day, sentence, zone_name
+from ralnode_ui_web.text_format import address, sentence
+from ralnode_ui_web.zones import day
 
 PARTIAL_FIELD: Final = "partial"
 """The field with which a visitor accepts a state that is not whole."""
@@ -55,7 +56,7 @@ async def show_moments(request: Request, node: NodeApi, replies: Replies, query:
     whole_times = [each.time_unix_ms for each in reversed(moments) if each.is_whole]
     days = [(name, list(times)) for name, times in groupby(whole_times, day)]
     return replies.page(
-        request, "moments.html", tab="files", path=query.path, query=query, days=days, zone=zone_name(),
+        request, "moments.html", tab="files", path=query.path, query=query, days=days,
         partial_count=len(moments) - len(whole_times), doubts=past_warnings(node, query.path, wall_ms()),
     )  # fmt: skip
 

@@ -36,6 +36,7 @@ from ralnode_ui_web.replies import NO_STORE, Replies, Views, go_to, prefix_urls
 from ralnode_ui_web.survey import Survey
 from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.usage import usage_panel
+from ralnode_ui_web.zones import visitor_zone
 
 _LOG: Final = logging.getLogger("ralnode.ui web")
 _REMEMBERED_PAGES_MAX: Final = 128
@@ -184,9 +185,9 @@ class StatusViews(Views):
 
 
 def _as_seen_by(request: Request, view: View) -> View:
-    """Return a view with the rights of the request's sender."""
+    """Return a view with the rights and the time zone of the request's sender."""
     who = request.state.who
-    return view._replace(may_change=who.is_admin, may_read_all=who.may_read(""))
+    return view._replace(may_change=who.is_admin, may_read_all=who.may_read(""), zone=visitor_zone.get())
 
 
 def _event(name: str, html: str) -> str:

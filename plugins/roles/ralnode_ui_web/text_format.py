@@ -1,4 +1,4 @@
-"""Small functions that format numbers, times, names and URLs for the page. The view models call them, and `pages.py`
+"""Small functions that format numbers, sentences, names and URLs for the page. The view models call them, and `pages.py`
 offers some to the templates.
 """
 
@@ -7,14 +7,13 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-import time
-from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import quote
 
 from markupsafe import Markup, escape
 
 from ralnode.util.wall_clock import format_instant
+from ralnode_ui_web.zones import rezoned
 
 _KEY_CHARS: Final = 12
 
@@ -29,7 +28,7 @@ def percent(part: float, whole: float) -> int:
 def sentence(text: str) -> str:
     """Turn an error message into a sentence, with a capital letter and a full stop."""
     first = text[:1] if "/" in text.partition(" ")[0] else text[:1].upper()  # a path keeps its case
-    return f"{first}{text[1:]}{'' if text.endswith(('.', '?')) else '.'}"
+    return rezoned(f"{first}{text[1:]}{'' if text.endswith(('.', '?')) else '.'}")
 
 
 def as_typed(command: str) -> str:
@@ -40,7 +39,7 @@ def as_typed(command: str) -> str:
 
 def marked(text: str) -> Markup:
     """Escape text as HTML, and mark the parts between backticks as code that runs as printed."""
-    html = re.sub("`([^`]+)`", lambda found: f"<code>{as_typed(found[1])}</code>", str(escape(text)))
+    html = re.sub("`([^`]+)`", lambda found: f"<code>{as_typed(found[1])}</code>", rezoned(str(escape(text))))
     return Markup(html)  # noqa: S704
 
 
@@ -57,34 +56,6 @@ def address(place: str, path: str) -> str:
 def version(path: str, unix_ms: int) -> str:
     """Return `PATH@TIME`, the notation with which commands name a path at an earlier time."""
     return f"{path}@{format_instant(unix_ms)}"
-
-
-def clock(unix_ms: int) -> str:
-    """Format a time in this machine's time zone, to the second."""
-    return _moment(unix_ms).strftime("%Y-%m-%d %H:%M:%S")
-
-
-def day(unix_ms: int) -> str:
-    return _moment(unix_ms).strftime("%Y-%m-%d")
-
-
-def iso(unix_ms: int) -> str:
-    return _moment(unix_ms).isoformat(timespec="seconds")
-
-
-def zone_name(unix_ms: int | None = None) -> str:
-    """Return the name of this machine's time zone at `unix_ms`, or now."""
-    try:
-        return time.strftime("%Z", time.localtime(None if unix_ms is None else unix_ms // 1000))
-    except OverflowError, OSError, ValueError:
-        return time.strftime("%Z")
-
-
-def _moment(unix_ms: int) -> datetime:
-    try:
-        return datetime.fromtimestamp(unix_ms / 1000, UTC).astimezone()
-    except OverflowError, OSError, ValueError:  # a peer's clock can say anything
-        return datetime.fromtimestamp(0, UTC)
 
 
 def short_hash(text: str) -> str:

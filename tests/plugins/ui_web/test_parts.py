@@ -13,7 +13,7 @@ from ralnode.api.laptop import LaptopReport
 from ralnode.api.problems import READ_ONLY, Problem
 from ralnode.api.status import NodeWarning, PoolFinding
 from ralnode.api.tree_answers import HolderLine, ListingLine
-from ralnode_ui_web import blockmap, filelist, text_format
+from ralnode_ui_web import blockmap, filelist, text_format, zones
 from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import Query, page_of, short, state
 from ralnode_ui_web.history import SAMPLES_MAX, RecentSamples
@@ -38,7 +38,7 @@ def test_only_what_stands_between_backticks_becomes_markup() -> None:
 
 
 def test_a_clock_beyond_all_years_breaks_nothing() -> None:
-    assert text_format.iso(1 << 62).startswith("1970")
+    assert zones.iso(1 << 62).startswith("1970")
 
 
 # --- nodes ----------------------------------------------------------------------------------------------------------

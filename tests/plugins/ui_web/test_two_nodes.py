@@ -22,7 +22,8 @@ from ralnode.api import Content, Facts
 from ralnode.control.commands.mutations import join_code
 from ralnode.node.node import Node
 from ralnode_ui_web.repairs import repairs
-from ralnode_ui_web.text_format import address, day
+from ralnode_ui_web.text_format import address
+from ralnode_ui_web.zones import day
 
 pytestmark = pytest.mark.slow
 
