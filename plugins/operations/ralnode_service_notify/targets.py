@@ -63,7 +63,7 @@ def parse(url: str, *, is_heartbeat: bool = False) -> Target:
     kind, encryption, port = _SCHEMES[parts.scheme]
     user, password = unquote(parts.username or ""), unquote(parts.password or "")
     if not f"{user}{password}".isascii() or not f"{user}{password}".isprintable():
-        raise _refusal("user name, password and token must be printable ASCII")
+        raise _refusal("the user, password and token may have only ASCII letters, digits, spaces and punctuation")
     if is_heartbeat and kind != "webhook":
         raise _refusal("a heartbeat URL begins with https:// or http://")
     if kind == "webhook":
@@ -102,9 +102,9 @@ def _mailboxes(parts: SplitResult, user: str, password: str) -> tuple[str, tuple
     if bool(user) != bool(password):
         raise _refusal("give both a user and a password, or neither")
     if user and parts.scheme == "smtp+plain":
-        raise _refusal("smtp+plain:// would send the password unencrypted; use smtp:// or smtps://")
+        raise _refusal("the password would be sent unencrypted; choose STARTTLS (smtp://) or TLS (smtps://)")
     return senders[0] if senders else user if _MAILBOX.fullmatch(user) else recipients[0], recipients
 
 
 def _refusal(reason: str) -> UsageError:
-    return UsageError(f"this URL cannot be used: {reason}. Nothing was changed. See: ralnode notify add --help")
+    return UsageError(f"this target cannot be used: {reason}. Nothing was changed. See: ralnode notify add --help")

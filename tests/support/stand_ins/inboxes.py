@@ -21,6 +21,9 @@ class Inbox(socketserver.ThreadingTCPServer):
         self.where = f"127.0.0.1:{self.server_address[1]}"
         self.got, self.refused, self.status, self.starttls, self.tls = [], [], 200, starttls, None
         self.body = b""
+        self.mechanism = "PLAIN"
+        self.logins = []
+        """The user and password of each attempt to sign in to the mail server, and whether they came encrypted."""
         self.may_answer = threading.Event()
         """While it is cleared, the server keeps a message but does not confirm it."""
         self.may_answer.set()
@@ -91,14 +94,15 @@ class Smtp(socketserver.StreamRequestHandler):
         while line := self.rfile.readline().decode().strip():
             verb, is_encrypted = line.split()[0].upper(), isinstance(self.connection, ssl.SSLSocket)
             if verb == "EHLO":
-                self.say("250-hello", *["250-STARTTLS"] * self.server.starttls, "250 AUTH PLAIN")
+                self.say("250-hello", *["250-STARTTLS"] * self.server.starttls, f"250 AUTH {self.server.mechanism}")
             elif verb == "STARTTLS":
                 self.say("220 go on")
                 self.finish()
                 self.request = self.server.tls.wrap_socket(self.connection, server_side=True)
                 self.setup()
             elif verb == "AUTH":
-                login = tuple(base64.b64decode(line.split()[2]).decode().split("\0")[1:])
+                login = self.read_login(*line.split()[1:])
+                self.server.logins.append((*login, is_encrypted))
                 self.say("535 not wrong" if login[1] == "wrong" else "235 welcome")
             elif verb == "RCPT" and "<nobody@" in line:
                 self.say("550 unknown")
@@ -114,6 +118,15 @@ class Smtp(socketserver.StreamRequestHandler):
                 recipients += [line.partition("<")[2].rstrip(">")] * (verb == "RCPT")
                 self.say("221 bye" if verb == "QUIT" else "250 fine")
         self.connection.close()
+
+    def read_login(self, mechanism, first_answer=""):
+        assert mechanism == self.server.mechanism
+        first = base64.b64decode(first_answer).decode() or self.ask(b"Username:" if mechanism == "LOGIN" else b"")
+        return (first, self.ask(b"Password:")) if mechanism == "LOGIN" else tuple(first.split("\0")[1:])
+
+    def ask(self, challenge):
+        self.say(f"334 {base64.b64encode(challenge).decode()}")
+        return base64.b64decode(self.rfile.readline()).decode()
 
     def say(self, *lines):
         self.wfile.write("".join(f"{line}\r\n" for line in lines).encode())
