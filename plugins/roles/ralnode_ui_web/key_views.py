@@ -16,6 +16,7 @@ from starlette.routing import Route
 from ralnode.api import RalnodeError, UsageError
 from ralnode_ui_web.replies import Views, form_route, node_of
 from ralnode_ui_web.revocations import report_change
+from ralnode_ui_web.shown_addresses import key_as_reached
 
 _SCOPES: Final = {"write": "read and write", "read": "only read"}
 
@@ -53,7 +54,7 @@ class KeyViews(Views):
         await _check_folder(request, scope, folder.strip("/"))
         created = await node_of(request).command("token", params)
         self._node.note("info", f"{request.state.who.name} created the key {name}")
-        return await self.show(request, created=created)
+        return await self.show(request, created=key_as_reached(request, created))
 
     async def remove(self, request: Request) -> Response:
         name, who = request.state.form.text("name"), request.state.who

@@ -14,6 +14,7 @@ from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import ForbiddenError, Replies, Views, form_route, node_of
 from ralnode_ui_web.revocations import report_change
+from ralnode_ui_web.shown_addresses import LinkAddresses
 from ralnode_ui_web.text_format import sentence
 from ralnode_ui_web.visitors import Authenticator
 
@@ -21,9 +22,10 @@ from ralnode_ui_web.visitors import Authenticator
 class UserViews(Views):
     """The routes under /account/users."""
 
-    def __init__(self, node: NodeApi, auth: Authenticator, replies: Replies) -> None:
+    def __init__(self, node: NodeApi, auth: Authenticator, replies: Replies, addresses: LinkAddresses) -> None:
         super().__init__(node, replies)
         self._auth = auth
+        self._addresses = addresses
 
     def routes(self) -> list[Route]:
         return [
@@ -71,7 +73,7 @@ class UserViews(Views):
         node_of(request).note(
             "info", f"{request.state.who.name} created a reset link for {request.path_params['name']}"
         )
-        return await self.show(request, reset=answer)
+        return await self.show(request, reset=self._addresses.as_reached(request, answer))
 
     async def remove(self, request: Request) -> Response:
         params = {"name": request.path_params["name"], "keep_an_admin": True}

@@ -66,7 +66,7 @@ class Door(Protocol):
     """A gateway that programs sign in to with a key. It listens while at least one key exists."""
 
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
-        """Return the sign-in values for a key. `host` is this machine's address on the LAN.
+        """Return the sign-in values for a key. `host` is this machine's address or name on the LAN.
 
         The first key is shown before the gateway listens, so this must also work then.
         """

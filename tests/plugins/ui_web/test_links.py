@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from page.client import Answer, Client
+from page.client import Answer, Client, RecordingNode
 from page.nodes import href, page_of, put, running, share
 from starlette.requests import Request
 from waits import LIMIT_SECONDS
@@ -29,7 +29,8 @@ from ralnode.core.clock import clock
 from ralnode.dag import cid
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.node.node import Node
-from ralnode_ui_web import link_admin_views, link_views
+from ralnode_ui_web import link_views
+from ralnode_ui_web.shown_addresses import LinkAddresses
 
 pytestmark = pytest.mark.slow
 
@@ -284,5 +285,6 @@ async def test_no_search_or_earlier_state_shows_the_links(attic: Node) -> None:
 def test_the_page_prefers_the_certificates_name_to_the_browsers_ip_address(origin, own, warning, shown) -> None:
     request = Request({"type": "http", "headers": [(b"origin", origin.encode())]})
     made = {"url": f"{own}/s/secret", "warning": warning}
-    who = SimpleNamespace(is_local=False, by_token=False)
-    assert made | link_admin_views._as_reached(request, who, made) == {"url": f"{shown}/s/secret", "warning": ""}
+    request.state.who = SimpleNamespace(is_local=False, by_token=False)
+    addresses = LinkAddresses(RecordingNode(), has_public_url=False)
+    assert addresses.as_reached(request, made) == {"url": f"{shown}/s/secret", "warning": ""}

@@ -41,6 +41,17 @@ scgi_temp_path temp;
 """
 
 
+@contextmanager
+def running_nginx(folder: Path, servers: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Run nginx with these `server` blocks. It may not listen yet when the context begins."""
+    (folder / "nginx.conf").write_text(_NGINX.format(servers=servers))
+    with subprocess.Popen([tool("nginx"), "-p", folder, "-c", folder / "nginx.conf", "-e", "stderr"]) as nginx:
+        try:
+            yield nginx
+        finally:
+            nginx.kill()
+
+
 class ProxiedNode:
     """The node and its proxy. Only the recipes' host name, ports and certificate are replaced."""
 
@@ -60,11 +71,10 @@ class ProxiedNode:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        program, folder = tool("nginx"), self._folder
+        folder = self._folder
         servers = self._localise(*recipe("nginx"), *recipe("nginx for S3"))
-        (folder / "nginx.conf").write_text(_NGINX.format(servers=servers))
         self.node.configure(self._localise(_NODE, *recipe("settings for nginx"), "port = 9071").format(folder=folder))
-        with subprocess.Popen([program, "-p", folder, "-c", folder / "nginx.conf", "-e", "stderr"]) as nginx:
+        with running_nginx(folder, servers) as nginx:
             try:
                 self.node.start()
                 wait_while_running(
@@ -72,7 +82,6 @@ class ProxiedNode:
                 )
                 yield
             finally:
-                nginx.kill()
                 self.node.end()
 
     def _localise(self, *lines: str) -> str:
