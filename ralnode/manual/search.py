@@ -14,6 +14,8 @@ QUERY_CHARS_MAX: Final = 200
 """The limit keeps a search cheap, since a visitor of the web page can search without signing in."""
 _QUOTES: Final = "()`'“”„‘’«»"
 """These are ignored around a word, since they come with a pasted message or a phone's keyboard."""
+_EMAIL: Final = re.compile(r"\be-?mails?\b")
+"""The manual calls it mail."""
 _EXCERPT_CHARS: Final = 150
 _LEAD_CHARS: Final = 40
 
@@ -31,7 +33,7 @@ def search(query: str) -> list[SearchHit]:
     """Return the sections in which each word of the query begins a word, in any case. The page's title counts as part
     of each section. Raise UsageError for an empty or overlong query.
     """
-    typed = query.lower().replace('"', " ").split()
+    typed = _EMAIL.sub("mail", query.lower()).replace('"', " ").split()
     words = [word for each in typed if (word := each.lstrip(_QUOTES).rstrip(_QUOTES + ".,;:?!"))]
     if not words or len(query) > QUERY_CHARS_MAX:
         raise UsageError(f"a search needs at least one word, and takes at most {QUERY_CHARS_MAX} characters")

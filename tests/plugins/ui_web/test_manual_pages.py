@@ -97,3 +97,8 @@ def test_the_headline_and_the_list_link_a_problem_to_its_section(kind, target):
     assert help_targets("truth", now) == [target]
     assert help_targets("repairs", now)[0] == target
     assert help_targets("truth", replace(status(0), health=Health.HEALTHY)) == []
+
+
+@pytest.mark.parametrize("query", ["email", "E-Mail", "emails"])
+async def test_a_search_for_email_finds_what_the_manual_calls_mail(web, query):
+    assert "/manual/monitoring#notifications" in (await web.client().get(f"/manual?q={query}")).text
