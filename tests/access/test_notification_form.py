@@ -61,3 +61,37 @@ def test_the_fields_of_a_form_need_no_escaping():
     assert mail.recipients == ("a+b@example.org", "c@example.org")
     ntfy = target(kind="ntfy", server="ntfy.invalid:8443", topic="home", token="tk/1")
     assert (ntfy.kind, ntfy.port, ntfy.path, ntfy.user) == ("ntfy", 8443, "/home", "tk/1")
+
+
+@pytest.mark.slow
+async def test_a_failed_test_counts_against_the_protection_until_one_succeeds(house):
+    parent = await house.add_user("parent", admin=True)
+    with Inbox(Http) as server:
+        await parent.post("/notifications", {"kind": "url", "url": f"http://{server.where}/hush"})
+        (target_id,) = await target_ids(house)
+        for server.status, words in ((500, "delivery failed"), (200, "1 target")):
+            await parent.post("/notifications/test", {"id": target_id})
+            assert f"Notifications</a> <span>{words}<" in (await parent.get("/overview")).text
+
+
+@pytest.mark.slow
+async def test_two_webhooks_on_one_host_are_told_apart_by_their_names(house):
+    parent = await house.add_user("parent", admin=True)
+    hook = {"kind": "url", "url": "http://hooks.invalid/hush"}
+    assert (await parent.post("/notifications", hook | {"name": "x" * 61})).status == 400
+    assert await target_ids(house) == []
+    await parent.post("/notifications", hook | {"name": "<Family> chat"})
+    await parent.post("/notifications", hook | {"url": "http://hooks.invalid/hush2", "name": "Lamp"})
+    text = (await parent.get("/notifications")).text
+    assert "<b>&lt;Family&gt; chat</b>" in text and "<b>Lamp</b>" in text and "hush" not in text
+
+
+@pytest.mark.slow
+async def test_the_form_adds_an_ntfy_server_without_https(house):
+    parent = await house.add_user("parent", admin=True)
+    assert 'name="plain_http"' in (await parent.get("/notifications")).text
+    with Inbox(Http) as server:
+        await parent.post("/notifications", {"kind": "ntfy", "server": server.where, "topic": "a", "plain_http": "yes"})
+        (target_id,) = await target_ids(house)
+        assert (await parent.post("/notifications/test", {"id": target_id})).status == 303
+        assert len(server.got) == 1

@@ -96,7 +96,7 @@ def _table(found: Overview) -> RenderableType:
     for each in found.targets:
         when = f"a problem lasts {format_duration(found.delay_seconds)}, or ends"
         when = f"every {format_duration(found.heartbeat_seconds)}" if each.kind == "heartbeat" else when
-        table.add_row(*map(plain, (each.id, each.kind, each.address, when)))
+        table.add_row(*map(plain, (each.id, each.kind, f"{each.address} {each.name}".rstrip(), when)))
     return Group(table, *(plain(f"{each.id} fails {each.failure}", "yellow") for each in found.targets if each.failure))
 
 

@@ -3,10 +3,11 @@
 | key | value |
 |---|---|
 | `target.ID`, `heartbeat.ID` | the URL |
+| `name.ID` | the name that an admin gave it, if any |
 | `told.ID.CAUSE` | the text of a cause that was reported to this target, and whose end was not |
 | `warned.ID.almost-full` | like `told`, for the warning that the pool is almost full |
 | `claim.ID` | the node that is about to send to this target, and a nonce |
-| `failure.ID` | the reason why the last delivery failed |
+| `failure.ID` | the reason why the last delivery or test failed |
 """
 
 from __future__ import annotations
@@ -55,6 +56,13 @@ class Ledger:
 
     def failure(self, target_id: str) -> str:
         return self._values.get(f"failure.{target_id}", "")
+
+    def name(self, target_id: str) -> str:
+        return self._values.get(f"name.{target_id}", "")
+
+    async def rename(self, target_id: str, name: str) -> None:
+        """Save a target's name. Raises RalnodeError."""
+        await self._write({f"name.{target_id}": name})
 
     async def add(self, target_id: str, target: Target) -> None:
         """Save a new target. Raises RalnodeError."""

@@ -72,6 +72,7 @@ class Message:
 class AddParams:
     url: str = field(repr=False)
     heartbeat: bool = False
+    name: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +90,9 @@ class TargetStatus:
     address: str
     """The URL without its secrets."""
     failure: str = ""
-    """The reason why the last delivery failed, or empty."""
+    """The reason why the last delivery or test failed, or empty."""
+    name: str = ""
+    """The name that an admin gave it, since its address may look like another's."""
 
 
 @dataclass(frozen=True, slots=True)

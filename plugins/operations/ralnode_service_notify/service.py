@@ -13,16 +13,25 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from ralnode.api import Context, NoOptions, NotFoundError, RalnodeError, RefusedError
+from ralnode.api import Context, NoOptions, NotFoundError, RalnodeError, RefusedError, UsageError
 from ralnode.util.ticks import next_tick
 from ralnode_service_notify.courier import Courier
 from ralnode_service_notify.incidents import Due, Incidents, one_line, status_lines
 from ralnode_service_notify.ledger import Ledger
-from ralnode_service_notify.model import AddParams, Message, NotifyOptions, Overview, TargetParams, TargetStatus
+from ralnode_service_notify.model import (
+    AddParams,
+    DeliveryError,
+    Message,
+    NotifyOptions,
+    Overview,
+    TargetParams,
+    TargetStatus,
+)
 from ralnode_service_notify.relay import deliver
 from ralnode_service_notify.targets import Target, parse
 
 TARGETS_MAX: Final = 16
+_NAME_CHARS_MAX: Final = 60
 _UNREADABLE: Final = "this release cannot read its URL; upgrade ralnode"
 
 
@@ -103,7 +112,7 @@ class Notifications:
         for target_id, target in self._ledger.targets.items():
             courier = self._couriers[target_id][0] if target_id in self._couriers else None
             failure = one_line(self._ledger.failure(target_id), 400) or (courier.heartbeat_failure if courier else "")
-            found.append(TargetStatus(target_id, target.kind, target.address, failure))
+            found.append(TargetStatus(target_id, target.kind, target.address, failure, self._ledger.name(target_id)))
         unknown = self._ledger.unreadable
         return found + [TargetStatus(each, "unknown", f"target {each}", f"here: {_UNREADABLE}") for each in unknown]
 
@@ -124,8 +133,10 @@ class Notifications:
         )
 
     async def add(self, params: AddParams) -> TargetStatus:
-        """Add a target for the whole pool. One that is there already stays as it is."""
+        """Add a target for the whole pool. One that is there already only takes the new name."""
         target = parse(params.url, is_heartbeat=params.heartbeat)
+        if len(params.name) > _NAME_CHARS_MAX or not params.name.isprintable():
+            raise UsageError(f"a name may have up to {_NAME_CHARS_MAX} printable characters. Nothing was changed")
         await self._ledger.load()
         target_id = next((each for each, existing in self._ledger.targets.items() if existing == target), "")
         if not target_id:
@@ -134,6 +145,8 @@ class Notifications:
             target_id = secrets.token_hex(4)
             await self._ledger.add(target_id, target)
             self._node.note("info", f"notifications now go to {target.address}")
+        if params.name:
+            await self._ledger.rename(target_id, params.name)
         return self._find(target_id)
 
     async def remove(self, params: TargetParams) -> TargetStatus:
@@ -145,16 +158,25 @@ class Notifications:
         return found
 
     async def test(self, params: TargetParams) -> TargetStatus:
-        """Send a test message from this node. Success clears the target's failure."""
+        """Send a test message from this node. Its outcome counts as that of the target's last delivery."""
         await self._ledger.load()
         target = self._ledger.targets.get(self._find(params.id).id)
         if target is None:
             raise RefusedError(_UNREADABLE)
         status, machine = self._node.status(), one_line(self._context.settings.name)
         text = "\n".join([f"{machine} can send you messages.", "", *status_lines(status)])
-        await deliver(target, Message("test", f"ralnode: test from {machine}", text, machine, status.health.value))
-        if self._ledger.failure(params.id):
-            await self._ledger.record(params.id, {}, None)
-        if params.id in self._couriers:
-            self._couriers[params.id][0].heartbeat_failure = ""
+        try:
+            await deliver(target, Message("test", f"ralnode: test from {machine}", text, machine, status.health.value))
+        except DeliveryError as error:
+            await self._record_test(params.id, target, one_line(f"from {machine}: {error}", 400))
+            raise
+        await self._record_test(params.id, target, "")
         return TargetStatus(params.id, target.kind, target.address)
+
+    async def _record_test(self, target_id: str, target: Target, failure: str) -> None:
+        """Keep a test's outcome where the next delivery replaces it: for a heartbeat, only on this machine."""
+        if target.kind == "heartbeat":
+            if target_id in self._couriers:
+                self._couriers[target_id][0].heartbeat_failure = failure
+        elif failure != self._ledger.failure(target_id):
+            await self._ledger.record(target_id, {}, failure or None)

@@ -47,7 +47,7 @@ class NotificationViews(Views):
 
     async def add(self, request: Request) -> Response:
         form: Form = request.state.form
-        params = {"url": _url_of(form), "heartbeat": form.text("heartbeat") == "yes"}
+        params = {"url": _url_of(form), "heartbeat": form.text("heartbeat") == "yes", "name": form.text("name").strip()}
         return _report(request, "added", await node_of(request).command("notify_add", params))
 
     async def test(self, request: Request) -> Response:
@@ -68,7 +68,8 @@ def _url_of(form: Form) -> str:
     match form.text("kind"):
         case "ntfy":
             token, topic = (_encoded(form.text(name).strip()) for name in ("token", "topic"))
-            return f"ntfy://{token + '@' if token else ''}{_server(form)}/{topic}"
+            scheme = "ntfy+http" if form.text("plain_http") == "yes" else "ntfy"
+            return f"{scheme}://{token + '@' if token else ''}{_server(form)}/{topic}"
         case "mail" if form.text("scheme") in _MAIL_SCHEMES:
             user, password = _encoded(form.text("user").strip()), _encoded(form.text("password"))
             login = f"{user}:{password}@" if user or password else ""
