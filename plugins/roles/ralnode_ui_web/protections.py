@@ -9,11 +9,13 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote
 
-from ralnode.api import ClusterStatus, Liveness, PeerError
+from ralnode.api import ClusterStatus, Liveness, NodeStatus, PeerError
+from ralnode.api.problems import READ_ONLY
 from ralnode.protocol.jsonable import from_jsonable
 from ralnode.status.machines import by_host
 from ralnode.util.phrases import counted, listed
 from ralnode.util.quantities import format_duration
+from ralnode_ui_web.nodecards import FULL
 from ralnode_ui_web.survey import ADDRESS, CHECK, NOTIFICATIONS, Survey
 
 GOOD: Final = "good"
@@ -60,11 +62,22 @@ def protections(status: ClusterStatus, survey: Survey) -> list[Protection]:
 
 
 def _second_machine(status: ClusterStatus) -> Protection:
-    staying = (node for node in status.storing_nodes if node.liveness is not Liveness.LEFT and not node.draining)
+    title, href = "Second machine", "/machines/add"
+    staying = [node for node in status.storing_nodes if node.liveness is not Liveness.LEFT and not node.draining]
     machines = by_host(staying)
     online_count = sum(machine.online_count > 0 for machine in machines)
     text = f"{online_count} of {len(machines)} online" if len(machines) > 1 else NOT_SET_UP
-    return Protection("Second machine", "/machines/add", GOOD if online_count > 1 else LACKING, text)
+    if online_count < 2:
+        return Protection(title, href, LACKING, text)
+    online = [node for node in staying if node.liveness is Liveness.ALIVE]
+    if len(by_host(filter(_takes_copies, online))) < 2:
+        refusing = next(node for node in online if not _takes_copies(node))
+        return Protection(title, href, LACKING, f"{refusing.name} takes no copies")
+    return Protection(title, href, GOOD, text)
+
+
+def _takes_copies(node: NodeStatus) -> bool:
+    return node.activity not in FULL and all(problem.kind != READ_ONLY for problem in node.problems)
 
 
 def _notifications(survey: Survey) -> Protection:
@@ -75,6 +88,8 @@ def _notifications(survey: Survey) -> Protection:
         state, text = LACKING, NOT_SET_UP
     elif any(target["failure"] for target in answer.fields["targets"]):
         state, text = LACKING, "delivery failed"
+    elif all(target["kind"] == "heartbeat" for target in answer.fields["targets"]):
+        state, text = LACKING, "only a heartbeat"
     else:
         state, text = GOOD, counted(len(answer.fields["targets"]), "target", "targets")
     return Protection("Notifications", "/notifications", state, text)
@@ -95,6 +110,10 @@ def _offsite_copy(status: ClusterStatus) -> Protection:
         state, text = LACKING, "last run failed"
     elif offsite.is_overdue(status.unix_ms):
         state, text = LACKING, "overdue"
+    elif not offsite.within_seconds:
+        state, text = LACKING, "switched off"
+    elif any(node.name == offsite.machine and not node.liveness.is_live for node in status.storing_nodes):
+        state, text = LACKING, f"{offsite.machine} is offline"
     else:
         state, text = GOOD, f"made {_ago(status, offsite.success_unix_ms)}"
     return Protection(title, "/manual/offsite#knowing-that-it-works", state, text)
