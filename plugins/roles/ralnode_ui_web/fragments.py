@@ -21,9 +21,11 @@ Fragments: TypeAlias = Mapping[str, Markup]
 _PARTS: Final = {
     "files": ("warning",),
     "overview": ("repairs", "map", "age", "free", "plan", "copies", "short", "space", "room", "sharing"),
-    "machine": ("state", "grid"),
+    "machine": ("grid",),
 }
 """The fragments of each tab, besides those that all tabs have. Each has a template in `templates/parts/`."""
+_MACHINE_PARTS: Final = ("state", "jobs", "log", "details", "resize", "choices", "check", "sharing")
+"""The further fragments of a machine's page. Each is a macro in `templates/parts/machine.html`."""
 
 
 class View(NamedTuple):
@@ -66,11 +68,11 @@ def fragments_of(templates: Templates, page: Page, view: View) -> Fragments:
     found = {"truth": part("truth"), "spoken": escape(page.headline.spoken)}
     found |= {name: part(name) for name in _PARTS.get(view.tab, ())}
     if view.tab == "overview" and view.may_change:
-        found["protections"] = part("protections")
+        found |= {name: part(name) for name in ("protections", "planners")}
     if view.tab == "overview" and view.may_read_all:
         found["latest"] = part("latest")
-    if view.tab == "machine" and view.subject == page.status.me:
-        found["own_log"] = part("own_log")
+    if view.tab == "machine":
+        found |= _machine_fragments(templates, page, view)
     if view.tab == "files":
         entries = (each for each in page.status.entries if view.subject in ("", each.name))
         facts = [(each.name, each.size_bytes, each.file_count, each.changed_unix_ms, each.health) for each in entries]
@@ -80,3 +82,13 @@ def fragments_of(templates: Templates, page: Page, view: View) -> Fragments:
         if not page.status.entries and not has_problem:  # hidden within the fragment, so that an update can show it
             found["truth"] = Markup("<div hidden>{}</div>").format(found["truth"])
     return found
+
+
+def _machine_fragments(templates: Templates, page: Page, view: View) -> Fragments:
+    values = page.machine(view.subject, is_admin=view.may_change)
+    if values is None:
+        return dict.fromkeys(_MACHINE_PARTS, Markup()) | {"state": Markup("<p>It is no longer part of your pool.</p>")}
+    macros = templates.get_template("parts/machine.html").make_module(
+        {"page": page, "may_change": view.may_change, **values}
+    )
+    return {name: getattr(macros, name)() for name in _MACHINE_PARTS}

@@ -35,6 +35,8 @@ class Live:
         self.status: ClusterStatus | None = None
         self.version = 0
         """The number of samples taken so far."""
+        self.is_current = True
+        """False while the node gives no new sample, so that `status` is out of date."""
         self.viewers: Counter[str] = Counter()
         """The number of open streams of each visitor."""
         self._node = node
@@ -93,7 +95,9 @@ class Live:
                 await asyncio.gather(change, return_exceptions=True)
 
     def _refresh(self) -> None:
+        self.is_current = False  # this stays if the node raises an error
         self.status = self._node.status()
+        self.is_current = True
         self.history.note(self.status)
         self.version += 1
         refreshed, self._refreshed = self._refreshed, asyncio.Event()

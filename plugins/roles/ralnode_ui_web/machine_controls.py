@@ -1,23 +1,20 @@
-"""Asks a machine what its page should show and offer. The pool's status does not say whether a peer is checking its disk,
-whether it can restart itself, where its data folder is, what SMART says about a disk that has no warning, or what its
-jobs and events are.
+"""The view model of what a machine's page shows beyond the pool's status: its check, its data folder, its disks' health,
+its jobs and events, and whether it can restart. It reads the answers in the `Survey`, and does no IO.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from ralnode.api import EventLine, NodeApi, PeerError, PlanChange, RalnodeError
+from ralnode.api import EventLine, PeerError, PlanChange
 from ralnode.protocol.jsonable import from_jsonable
 from ralnode.util.phrases import counted
 from ralnode_ui_web.nodecards import NodeCard
+from ralnode_ui_web.survey import CAPACITY, CHECK, DISK_HEALTH, JOBS, RESTART, STATUS, Answer, Survey
 from ralnode_ui_web.text_format import percent
 
-_ANSWER_SECONDS: Final = 3.0
-"""The longest that the page waits for a machine, which may have died a moment ago."""
 _START: Final = (("start", "Start"),)
 _CHECK_STATES: Final = {
     "idle": ("No check is running.", _START),
@@ -28,7 +25,7 @@ _CHECK_STATES: Final = {
     "failed": ("The last check could not finish.", _START),
 }
 _NO_HEALTH: Final = "The disks' health is unknown: the machine did not answer."
-_NO_ANSWER: Final = ("The machine did not say whether a check is running. Reload this page to ask again.", ())
+_NO_ANSWER: Final = ("The machine did not say whether a check is running.", ())
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,32 +62,23 @@ class MachineFacts:
     """A clause for each job, which ends with the command that sets the job up."""
 
 
-async def ask_machine(node: NodeApi, card: NodeCard, *, is_admin: bool) -> MachineFacts:
-    """Collect the facts about one node. A visitor who is no admin gets none."""
+def machine_facts(survey: Survey, card: NodeCard) -> MachineFacts:
+    """Return the facts about one node, which only admins may see."""
     peer_id = card.status.id
-    if not is_admin:
-        return MachineFacts()
-    recorded = await _ask(node, None, "jobs.list", {"node": peer_id})
+    recorded = _fields(survey.answer(JOBS, subject_id=peer_id))
     jobs = tuple(recorded["steps"]) if "steps" in recorded else None
     if not card.is_up:
         return MachineFacts(None, None, jobs)
-    if card.status.is_me:
-        return MachineFacts(None, await _ask_controls(node, peer_id), jobs)
-    controls, log = await asyncio.gather(_ask_controls(node, peer_id), _ask_log(node, peer_id))
-    return MachineFacts(log, controls, jobs)
+    return MachineFacts(_log(survey, peer_id), _controls(survey, peer_id), jobs)
 
 
-async def _ask(node: NodeApi, peer_id: str | None, command: str, params: Mapping[str, str]) -> Mapping[str, Any]:
-    """Return a node's answer, which is empty if it gives none in time."""
+def _fields(answer: Answer | None) -> Mapping[str, Any]:
+    return answer.fields if answer else {}
+
+
+def _log(survey: Survey, peer_id: str) -> MachineLog | None:
     try:
-        return await asyncio.wait_for(node.command(command, params, peer_id), _ANSWER_SECONDS)
-    except RalnodeError, TimeoutError:
-        return {}
-
-
-async def _ask_log(node: NodeApi, peer_id: str) -> MachineLog | None:
-    try:
-        log = from_jsonable(MachineLog, await _ask(node, peer_id, "status", {}))
+        log = from_jsonable(MachineLog, _fields(survey.answer(STATUS, peer_id)))
     except PeerError:
         return None
     figures = [each.unix_ms for each in log.events]
@@ -99,14 +87,10 @@ async def _ask_log(node: NodeApi, peer_id: str) -> MachineLog | None:
     return log if all(abs(each) < 2**63 for each in figures) else None
 
 
-async def _ask_controls(node: NodeApi, peer_id: str) -> Controls:
-    """Ask the node `peer_id`. Offer only the actions that it confirms."""
-
-    async def ask(command: str, **params: str) -> Mapping[str, Any]:
-        return await _ask(node, peer_id, command, params)
-
-    restart, check, smart, capacity = await asyncio.gather(
-        ask("preview", action="restart"), ask("verify", action="progress"), ask("smart.disks"), ask("capacity")
+def _controls(survey: Survey, peer_id: str) -> Controls:
+    """Offer only the actions that the node has confirmed."""
+    restart, check, smart, capacity = (
+        _fields(survey.answer(command, peer_id)) for command in (RESTART, CHECK, DISK_HEALTH, CAPACITY)
     )
     text, buttons = _CHECK_STATES.get(str(check.get("state")), _NO_ANSWER)
     text = text.format(percent=percent(_count(check, "checked_count"), _count(check, "total_count")))

@@ -10,7 +10,7 @@ from functools import cached_property
 from typing import Any, Final
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, Liveness, PlanChange
-from ralnode.status.repair_outlook import announced_health
+from ralnode.status.repair_outlook import announced_health, why_not_replaced
 from ralnode.status.text import causes, full_text, without_findings
 from ralnode.text.policy_text import format_change, format_keep, format_quota_use
 from ralnode.util.phrases import counted, listed
@@ -20,6 +20,7 @@ from ralnode_ui_web.copies import Copies
 from ralnode_ui_web.filelist import short, state
 from ralnode_ui_web.help_topics import help_link, subject_of
 from ralnode_ui_web.history import RecentSamples
+from ralnode_ui_web.machine_controls import MachineFacts, machine_facts
 from ralnode_ui_web.media import icon_of
 from ralnode_ui_web.nodecards import cards, online_summary
 from ralnode_ui_web.poolmap import PoolMap, grid_cells
@@ -27,7 +28,7 @@ from ralnode_ui_web.protections import Protection, protections
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.room import room
 from ralnode_ui_web.static_files import static_url
-from ralnode_ui_web.survey import LATEST_FILES, SPACE, Survey
+from ralnode_ui_web.survey import LATEST_FILES, PLANNERS, SPACE, Survey
 from ralnode_ui_web.templating import Templates
 from ralnode_ui_web.text_format import address, as_typed, marked, quoted, version
 from ralnode_ui_web.zones import clock, day, iso, offset_minutes, rezoned, zone_name
@@ -106,6 +107,21 @@ class Page:
     @property
     def protections(self) -> list[Protection]:
         return protections(self.status, self._survey)
+
+    def machine(self, peer_id: str, *, is_admin: bool) -> dict[str, Any] | None:
+        """Return the values for the templates of a machine's page, or None if it is no longer a member."""
+        card = next((each for each in self.nodes if each.status.id == peer_id), None)
+        if card is None:
+            return None
+        facts = machine_facts(self._survey, card) if is_admin else MachineFacts()
+        obstacle = why_not_replaced(self.status, peer_id)
+        return {"node": card, "status": card.status, "facts": facts, "repair_obstacle": obstacle}
+
+    @property
+    def planners(self) -> Mapping[str, Any] | None:
+        """The installed planners and the pool's choice, or None while they are not known."""
+        answer = self._survey.answer(PLANNERS)
+        return answer.fields if answer else None
 
     @property
     def space(self) -> Mapping[str, Any] | None:

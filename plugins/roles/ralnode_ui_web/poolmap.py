@@ -35,6 +35,8 @@ class Disk:
         self.card = card
         self.label = node.name.removeprefix(f"{card.machine.name}-") if card.machine else node.name
         self.used_percent = percent(node.copy_bytes, node.capacity_bytes)
+        if node.copy_bytes > node.capacity_bytes > 0:  # the capacity was lowered, and the copies have not moved yet
+            self.used_percent = round(100 * node.copy_bytes / node.capacity_bytes)
         self.holdings: Holdings | None = None
         self.age_seconds = 0.0
         """The time since `holdings` was known to be true."""

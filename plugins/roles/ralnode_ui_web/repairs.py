@@ -27,6 +27,8 @@ _FREE_PART_MIN: Final = 0.9
 rounded sizes may not show it, and it is normal where the capacity is the whole disk.
 """
 _RECENT_MS: Final = 3_600_000
+_REPEAT_MS: Final = 90_000
+"""An error that is younger may still repeat itself, as that of a failing planner does every minute."""
 FINDING_TITLES: Final[dict[str, tuple[str, str]]] = {
     Health.UNAVAILABLE: (Health.UNAVAILABLE, "Some files cannot be opened"),
     Health.NO_ROOM: (Health.NO_ROOM, "No room for some copies"),
@@ -60,6 +62,8 @@ class Repair:
     """A command to run, for problems that the page cannot solve."""
     is_action: bool = False
     """Whether the link is posted, and so makes its change at once."""
+    unix_ms: int = 0
+    """The time of the event that `text` quotes, or 0 if the problem is a present one."""
 
 
 def repairs(status: ClusterStatus) -> tuple[Repair, ...]:
@@ -168,10 +172,21 @@ def _different_versions(status: ClusterStatus) -> Iterator[Repair]:
 def _errors(status: ClusterStatus) -> Iterator[Repair]:
     since = status.unix_ms - _RECENT_MS
     recent = [line for line in status.events if line.level == "error" and since <= line.unix_ms <= status.unix_ms]
-    if recent:
-        title = f"{counted(len(recent), 'error', 'errors')} in the last hour"
-        link = f"/machines/{quote(status.me)}#events"
-        yield Repair("errors", "warning", title, f"The latest: {recent[-1].text}", link, "Show events")
+    if not recent:
+        return
+    level, title = "warning", f"{counted(len(recent), 'error', 'errors')} in the last hour"
+    if status.unix_ms - recent[-1].unix_ms > _REPEAT_MS and not _may_error_last(status):
+        level, title = "info", f"{title}, now over"
+    link = f"/machines/{quote(status.me)}#events"
+    yield Repair("errors", level, title, f"“{recent[-1].text}”", link, "Show events", unix_ms=recent[-1].unix_ms)
+
+
+def _may_error_last(status: ClusterStatus) -> bool:
+    """Tell whether the status shows a fault of which this node may have logged an error, or is not known yet."""
+    do_planners_differ = any(each.kind == "planners differ" for each in status.findings)
+    if do_planners_differ or status.unreadable_count or status.health in (Health.UNAVAILABLE, Health.CHECKING):
+        return True
+    return any(node.warning or node.problem_warning or node.read_only_reason for node in status.nodes if node.is_me)
 
 
 def _up(status: ClusterStatus) -> Iterator[NodeStatus]:

@@ -22,14 +22,11 @@ from starlette.routing import Route
 from ralnode.api import NodeApi, NotFoundError
 from ralnode.internal.entrances.reverse_proxy import prefix_of
 from ralnode.serving.http_refusals import log_refusal
-from ralnode.status.repair_outlook import why_not_replaced
 from ralnode.util import qr
 from ralnode.util.bounded import drop_oldest
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import Fragments, SentFragments, View, fragments_of
 from ralnode_ui_web.live import Live
-from ralnode_ui_web.machine_controls import ask_machine
-from ralnode_ui_web.nodecards import cards
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import Page
 from ralnode_ui_web.replies import NO_STORE, Replies, Views, go_to, prefix_urls
@@ -79,11 +76,9 @@ class StatusViews(Views):
         await self._survey.stop()
 
     async def overview(self, request: Request) -> Response:
-        is_admin = request.state.who.is_admin
-        await self._survey.ask_all(self._node.status(), is_admin=is_admin)
+        await self._survey.ask_all(self._node.status(), is_admin=request.state.who.is_admin)
         usage = usage_panel(await self._node.command("usage_history", {}))
-        planners = await self._node.command("planners", {}) if is_admin else None
-        return self.tab(request, "overview.html", View("overview"), usage=usage, planners=planners)
+        return self.tab(request, "overview.html", View("overview"), usage=usage)
 
     async def invite(self, request: Request) -> Response:
         """Show the command and the code with which another machine joins. Only admins may see them, because the code
@@ -96,17 +91,11 @@ class StatusViews(Views):
         """Show one machine and the actions that apply to it."""
         wanted = request.path_params["node"]
         status = self._node.status()
-        card = next((card for card in cards(status) if card.status.id == wanted), None)
-        if card is None:
+        machine = next((node for node in status.nodes if node.id == wanted), None)
+        if machine is None:
             raise NotFoundError("this machine is not part of your pool any more")
-        is_admin = request.state.who.is_admin
-        _, facts = await asyncio.gather(
-            self._survey.ask_all(status, is_admin=False), ask_machine(self._node, card, is_admin=is_admin)
-        )
-        obstacle = why_not_replaced(status, wanted)
-        return self.tab(
-            request, "machine.html", View("machine", wanted), node=card, facts=facts, repair_obstacle=obstacle
-        )
+        await self._survey.ask_all(status, is_admin=request.state.who.is_admin, machine_id=wanted)
+        return self.tab(request, "machine.html", View("machine", wanted), status=machine)
 
     async def accept_list(self, request: Request) -> Response:
         """Let a machine's WebDAV and S3 list files although it may lack changes."""
@@ -167,7 +156,7 @@ class StatusViews(Views):
                 else:
                     for name, html in sent.take_changed(self._fragments(view)):
                         yield _event(name, prefix_urls(html, prefix))
-                yield _event("beat", "")
+                yield _event("beat", "") if self.live.is_current else ": no status\n\n"
 
     def _fragments(self, view: View) -> Fragments:
         """Return a view's fragments for the latest sample. They are rendered once for all browsers with the same
@@ -179,7 +168,8 @@ class StatusViews(Views):
         if view not in cache:
             assert self.live.status is not None, "there was a look"
             if view.tab in ("overview", "machine"):
-                self._survey.refresh(self.live.status, is_admin=view.may_change and view.tab == "overview")
+                machine_id = view.subject if view.tab == "machine" else ""
+                self._survey.refresh(self.live.status, is_admin=view.may_change, machine_id=machine_id)
             cache[view] = fragments_of(self._templates, Page(self.live.status, self.live.history, self._survey), view)
         return cache[view]
 

@@ -11,6 +11,7 @@ from waits import until
 
 from ralnode.api import Health, Liveness, NotFoundError
 from ralnode.api.offsite import OffsiteStatus
+from ralnode.api.problems import READ_ONLY, Problem
 from ralnode_ui_web import survey
 from ralnode_ui_web.fragments import View, fragments_of
 from ralnode_ui_web.history import RecentSamples
@@ -121,7 +122,7 @@ PROTECTED = replace(
     status(1, 2), pool_url="http://ralnode.local:9080/", offsite=OffsiteStatus(2 * 86_400, 0, NOW_MS - DAY_MS)
 )
 ANSWERS = {
-    ("notify_list", ""): {"targets": [{"failure": ""}]},
+    ("notify_list", ""): {"targets": [{"kind": "ntfy", "failure": ""}, {"kind": "heartbeat", "failure": ""}]},
     ("verify", "attic"): check(1),
     ("verify", "cellar"): check(3),
     ("address_show", ""): {"machines": [{"id": "12D3KooWcellar", "name": "cellar", "is_standby": True}]},
@@ -134,7 +135,19 @@ ANSWERS = {
         ({}, {}, []),
         ({"nodes": (node("attic", host="one"), node("cellar", host="one"))}, {}, ["not set up"]),
         ({}, {("notify_list", ""): {"targets": []}}, ["not set up"]),
-        ({}, {("notify_list", ""): {"targets": [{"failure": "refused"}]}}, ["delivery failed"]),
+        ({}, {("notify_list", ""): {"targets": [{"kind": "ntfy", "failure": "refused"}]}}, ["delivery failed"]),
+        ({}, {("notify_list", ""): {"targets": [{"kind": "heartbeat", "failure": ""}]}}, ["only a heartbeat"]),
+        ({"nodes": (node("attic"), node("cellar", problems=(Problem(READ_ONLY),)))}, {}, ["cellar takes no copies"]),
+        ({"nodes": (node("attic"), node("cellar", activity="disk full"))}, {}, ["cellar takes no copies"]),
+        ({"offsite": OffsiteStatus(0, 0, NOW_MS - DAY_MS)}, {}, ["switched off"]),
+        (
+            {
+                "nodes": (*PROTECTED.nodes, node("desk", liveness=Liveness.DEAD)),
+                "offsite": replace(PROTECTED.offsite, machine="desk"),
+            },
+            {},
+            ["desk is offline", "unknown for desk"],
+        ),
         ({}, {("notify_list", ""): NotFoundError("no plugin")}, ["unknown"]),
         ({"offsite": None}, {}, ["not set up"]),
         ({"offsite": OffsiteStatus(86_400, NOW_MS)}, {}, ["not completed yet"]),
@@ -216,7 +229,7 @@ def test_the_stream_of_a_machines_page_says_when_the_machine_dies():
     dead = replace(now, nodes=(now.nodes[0], replace(now.nodes[1], liveness=Liveness.DEAD)))
     page = Page(dead, RecentSamples(), survey.Survey(None))
     parts = fragments_of(make_templates(), page, View("machine", now.nodes[1].id))
-    assert "is-down" in parts["state"] and "cellar is offline" in parts["truth"]
+    assert 'class="state down"' in parts["state"] and "cellar is offline" in parts["truth"]
 
 
 async def test_a_row_whose_copies_have_no_place_is_marked_and_a_dead_machine_keeps_its_column():

@@ -230,6 +230,8 @@ class ServedPage:
     def __init__(self, scripted: ScriptedNode, folder: Path) -> None:
         self.node = scripted
         self.address = ""
+        self.link = ""
+        """The link that signs one browser in as an admin."""
         self._folder = folder
         self._ready = threading.Event()
         self._loop = asyncio.new_event_loop()
@@ -255,6 +257,7 @@ class ServedPage:
         page = page_of(self.node, self._folder)
         await page.start()
         self.address = page.url.removesuffix("/")
+        self.link = (await page.administer("link", {}))["link"]
         self._ready.set()
         await self._end.wait()
         await page.stop()

@@ -11,6 +11,7 @@
   const PROBE_MS = 5000; // the time between probes, and the limit for each
   const SILENT_MS = liveUrl ? 4000 : 3 * PROBE_MS; // a stream has a sign of life every 2 s
   const postponed = new Map(); // the addresses of the pictures that were loading when the connection was lost
+  const edited = new WeakSet(); // the fields in which the visitor has typed or chosen something
   let heardAt = Date.now();
   let shownAt = Date.now();
   let stream = null;
@@ -40,13 +41,22 @@
     look();
   };
 
+  // An edited field stays as it is, and a field keeps the focus.
+  const fill = (element, html) => {
+    const focusedId = element.contains(document.activeElement) ? document.activeElement.id : "";
+    const kept = [...element.querySelectorAll("input, select")].filter((field) => edited.has(field));
+    element.innerHTML = html;
+    for (const field of kept) document.getElementById(field.id)?.replaceWith(field);
+    if (focusedId) document.getElementById(focusedId)?.focus({preventScroll: true});
+  };
+
   const take = ({data}) => {
     hear();
     const cut = data.indexOf("\n");
     const name = cut < 0 ? data : data.slice(0, cut);
     const element = document.getElementById(name);
     if (name === "mark") document.dispatchEvent(new Event("folderchange")); // navigation.js fetches the entries again
-    else if (element) element.innerHTML = cut < 0 ? "" : data.slice(cut + 1);
+    else if (element) fill(element, cut < 0 ? "" : data.slice(cut + 1));
   };
 
   // A hidden tab has no stream, because a browser has only six connections for all its tabs and uploads.
@@ -88,6 +98,8 @@
     liveUrl = main.dataset.live;
     follow();
   });
+  main.addEventListener("input", ({target}) => edited.add(target));
+  main.classList.add("followed");
   follow();
   setInterval(look, 500);
   setInterval(() => { if (!liveUrl || isSilent()) probe(); }, PROBE_MS);
