@@ -1,6 +1,7 @@
 """The page never takes the last admin away, and a member keeps their folders through a time as admin."""
 
 import asyncio
+import re
 
 import pytest
 from page.forms import forms_to
@@ -128,4 +129,4 @@ async def test_the_list_of_all_keys_names_their_owners(house):
     await parent.post("/account/keys", {"name": "drive", "scope": "read"})
     await house.key("restic", "write")
     text = (await parent.get("/account/keys")).text
-    assert "<td>drive</td><td>parent</td>" in text and "<td>restic</td><td>no user</td>" in text
+    assert re.findall(r"<b>(\w+)</b>\s.*owned by ([\w ]+)", text) == [("drive", "parent"), ("restic", "no user")]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from starlette.requests import Request
@@ -11,6 +12,8 @@ from starlette.routing import Route
 
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
+from ralnode.api.finding import FolderSize
+from ralnode.api.tree_answers import PolicyAnswer
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import ForbiddenError, Replies, Views, form_route, node_of
 from ralnode_ui_web.revocations import report_change
@@ -38,8 +41,11 @@ class UserViews(Views):
         ]
 
     async def show_all(self, request: Request, error: RalnodeError | None = None) -> Response:
+        users = await _users(request)
+        folders = {folder for user in users for folder in user["write"] if folder not in user["missing"]}
+        uses = await _uses(request, folders)
         return self._replies.form_page(
-            request, "users.html", error, users=await _users(request), password_chars_min=PASSWORD_CHARS_MIN
+            request, "users.html", error, users=users, uses=uses, password_chars_min=PASSWORD_CHARS_MIN
         )
 
     async def show(
@@ -97,6 +103,18 @@ def new_password(form: Form) -> str:
 
 async def _users(request: Request) -> list[Mapping[str, Any]]:
     return list((await node_of(request).command("user_list", {}))["users"])
+
+
+async def _uses(request: Request, folders: set[str]) -> dict[str, tuple[int, PolicyAnswer]]:
+    """Return the size in bytes and the settings of each of these folders."""
+    tree = node_of(request).tree
+    uses = {}
+    for folder in folders:
+        with suppress(NotFoundError):
+            policy = await tree.policy(folder.strip("/"))
+            sizes = await tree.folder_sizes([policy.path])
+            uses[folder] = (sizes.get(policy.path, FolderSize(folder)).size_bytes, policy)
+    return uses
 
 
 def _folders(form: Form, field: str) -> list[str]:

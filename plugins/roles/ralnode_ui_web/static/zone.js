@@ -10,6 +10,6 @@
 
   // The first page was made without the cookie. It is loaded again, unless that would lose something that is shown only once.
   const isShifted = Number(script.dataset.offsetMinutes) !== offsetMinutes;
-  const isShownOnce = document.querySelector(".secret, .flashes, .problem");
+  const isShownOnce = document.querySelector(".secret, .flashes, .problem:not([hidden])");
   if (isShifted && !wasStored && isStored() && !isShownOnce) location.reload();
 })();
