@@ -7,7 +7,7 @@
   const [chosenList, folderList] = picker.querySelectorAll("ul");
   const crumbs = picker.querySelector(".crumbs");
   const make = (tag, properties) => Object.assign(document.createElement(tag), properties);
-  const pathsIn = (list) => list.value.split("\n").map((line) => line.trim().replace(/^\/+(?=.)|(?<=.)\/+$/g, "")).filter(Boolean);
+  const pathsIn = (list) => list.value.split("\n").map((line) => line.trim().replace(/^\/+(?=.)/, "").replace(/(.)\/+$/, "$1")).filter(Boolean);
   const levelOf = (path) => Object.keys(lists).find((level) => pathsIn(lists[level]).includes(path)) ?? "";
   const isAbove = (folder, path) => folder !== path && (folder === "/" || path.startsWith(folder + "/"));
   const inheritedLevelOf = (path) => Object.keys(lists).find((level) => pathsIn(lists[level]).some((each) => isAbove(each, path))) ?? "";
