@@ -1,4 +1,4 @@
-"""Uploads in Chromium finish although connections stall, answers are lost and machines go silent."""
+"""Uploads in a browser finish although connections stall, answers are lost and machines go silent."""
 
 import random
 import re
@@ -177,22 +177,23 @@ def drop_folder_and_interrupt(page, tmp_path, action):
 
 
 def test_a_dropped_folder_that_is_renamed_stays_whole(person, cluster, tmp_path):
-    page, move = person("ann"), {"old": "ann/trip", "new": "ann/Rome"}
+    page, move = person("dan"), {"old": "dan/trip", "new": "dan/Rome"}
     drop_folder_and_interrupt(page, tmp_path, lambda: cluster.first.client.command("mv", move))
     page.locator(".uploads .done", has_text="20 added").wait_for()
-    page.get_by_text("The folder ann/trip was renamed").wait_for()
+    page.get_by_text("The folder dan/trip was renamed").wait_for()
     wait_for_entries(page, 1)
-    page.click(".uploads a:text('ann/Rome')")
+    page.click(".uploads a:text('dan/Rome')")
     wait_for_entries(page, 20)
 
 
 @pytest.mark.parametrize("now", [False, True])
 def test_a_dropped_folder_that_is_deleted_stops_its_upload(person, cluster, tmp_path, now):
-    page, removal = person("ann"), {"path": "ann/trip", "now": now}
+    name = "eve" if now else "fay"
+    page, removal = person(name), {"path": f"{name}/trip", "now": now}
     drop_folder_and_interrupt(page, tmp_path, lambda: cluster.first.client.command("rm", removal))
     page.get_by_text(re.compile(r"\d+ added, 1\d failed")).wait_for()
-    assert "The folder ann/trip was moved, renamed or deleted" in page.inner_text(".uploads")
-    assert not cluster.first.client.command("list", {"path": "ann"})["entries"]
+    assert f"The folder {name}/trip was moved, renamed or deleted" in page.inner_text(".uploads")
+    assert not cluster.first.client.command("list", {"path": name})["entries"]
 
 
 def test_five_people_upload_200_photos_each(person, tmp_path):
@@ -226,7 +227,8 @@ def test_a_stalled_upload_continues_and_starts_again_if_its_checkpoint_is_gone(p
 def test_uploads_finish_on_another_machine_after_an_answer_was_lost(person, address, cluster, tmp_path):
     page, paths, answers = person("cy"), photos(tmp_path, 12, 2_500_000), []
     successor = cluster.demo.nodes[2]
-    (cookie,) = page.context.cookies()  # its name has the node's port, which real machines have in common
+    # The cookie's name has the node's port, which real machines have in common.
+    (cookie,) = [each for each in page.context.cookies() if each["name"] == f"ralnode-{cluster.first.ports.page}"]
     page.context.add_cookies([{**cookie, "name": f"ralnode-{successor.ports.page}"}])
     wait_for(lambda: "/sign-in" not in page.request.get(f"http://127.0.0.1:{successor.ports.page}/files").url)
 
