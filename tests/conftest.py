@@ -33,6 +33,7 @@ if (
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", action="append", choices=tiers.TIERS, help="run only this tier; may be repeated")
     parser.addoption("--part", choices=release_parts.NAMES, help="run only the tests of this part of the release check")
+    parser.addoption("--firefox", action="store_true", help="run only the tests of forms and uploads, in Firefox")
     parser.addoption(
         "--fork-commands",
         action="store_true",

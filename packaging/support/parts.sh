@@ -36,6 +36,7 @@ run_part() { # PYTEST_ARGUMENT...
         ;;
     build) set_up_once build ;;
     quick) run_some_tests .venv quick --part=quick "$@" ;;
+    firefox) run_some_tests .venv firefox --firefox tests/browser "$@" ;;
     python-*) test_python "${part#python-}" "$@" ;;
     deb-*) sh tests/system/deb-test "${part#deb-}" ;;
     systemd-readme) for suite in trixie bookworm; do RALNODE_SUITE=$suite test_systemd readme; done ;;
@@ -79,6 +80,7 @@ set_up() { # NEED
     release-tools) install_release_tools ;;
     bench-peers) install_s3_peer && install_mount_peers ;;
     debootstrap) install_packages debootstrap ;;
+    firefox) install_packages firefox-esr ;;
     qemu) install_qemu ;;
     build) build_unless_current dist build_all ;;
     arm64-build) build_unless_current dist/arm64 build_arm64 ;;

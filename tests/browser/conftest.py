@@ -1,5 +1,7 @@
 """Debian's Chromium driven by Playwright, and a cluster of real processes to look at.
 
+With the option `--firefox`, Debian's Firefox takes Chromium's place. Tests do not ask which of them they have.
+
 The synchronous API of Playwright runs a loop of its own in this thread, so browser and tests of asyncio must not
 overlap: everything here lives no longer than its module.
 """
@@ -29,11 +31,36 @@ FILES = {"holiday.mp4": 9_000_000, "letters.tar": 4_000_000}
 NOT_OURS = ("Failed to load resource",)
 """Chromium's word for any answer that is no success, also for refusals that a test asks for."""
 
+FIREFOX = shutil.which("firefox-esr")
+FIREFOX_FILES = ("test_file_manager.py", "test_form*.py", "test_upload*.py")
+FIREFOX_OFFLINE = {"network.dns.disabled": True, "network.trr.mode": 5, "network.proxy.type": 0}
+"""Without names and proxies, Firefox finds none of Mozilla's services. The tests give it the nodes' IP addresses."""
+NOT_IN_FIREFOX = {
+    "test_entries_are_dragged_onto_a_folder_and_never_replace_a_file": "without a display, the mouse starts no drag",
+}
+"""The tests that Playwright cannot run in a stock Firefox, with the reasons."""
+SCREENSHOT_STYLE = "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA="
+"""The hash of `body {}`. Playwright adds this style for a screenshot in Firefox, and the page's policy blocks it."""
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.getoption("--firefox"):
+        config.hook.pytest_deselected(items=[item for item in items if not _runs_in_firefox(item)])
+        items[:] = filter(_runs_in_firefox, items)
+
+
+def _runs_in_firefox(item: pytest.Item) -> bool:
+    return any(map(item.path.match, FIREFOX_FILES)) and item.name.partition("[")[0] not in NOT_IN_FIREFOX
+
 
 @pytest.fixture(scope="module")
-def chromium() -> Iterator[Any]:
+def chromium(pytestconfig: pytest.Config) -> Iterator[Any]:
     """A browser; skips where there is none."""
     api = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed (pip install -e .[dev])")
+    yield from _firefox(api) if pytestconfig.getoption("--firefox") else _chromium(api)
+
+
+def _chromium(api: Any) -> Iterator[Any]:
     if CHROMIUM is None:
         pytest.skip("Chromium is not installed (apt-get install chromium)")
     with api.sync_playwright() as playwright:
@@ -42,6 +69,21 @@ def chromium() -> Iterator[Any]:
         )
         yield browser
         browser.close()
+
+
+def _firefox(api: Any) -> Iterator[Any]:
+    """Start a stock Firefox. The channel `moz-firefox` speaks WebDriver BiDi, and needs no patched build."""
+    if FIREFOX is None:
+        pytest.skip("Firefox is not installed (apt-get install firefox-esr)")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("NODE_OPTIONS", f'--require "{Path(__file__).with_name("firefox_driver.cjs")}"')
+        with api.sync_playwright() as playwright:
+            preferences = FIREFOX_OFFLINE | {"ui.prefersReducedMotion": 1}  # the protocol cannot set this for a context
+            browser = playwright.firefox.launch(
+                channel="moz-firefox", executable_path=FIREFOX, firefox_user_prefs=preferences
+            )
+            yield browser
+            browser.close()
 
 
 class Watch:
@@ -53,13 +95,17 @@ class Watch:
     def follow(self, context: Any) -> Any:
         context.set_default_timeout(40_000)  # CI is slow and loaded
         context.on("console", self._console)
-        context.on("weberror", lambda error: self.complaints.append(f"error: {error.error}"))
+        context.on("weberror", self._error)
         context.on("dialog", self._dialog)
         return context
 
     def _console(self, message: Any) -> None:
         if message.type in ("error", "warning") and not message.text.startswith(NOT_OURS):
             self.complaints.append(f"{message.type}: {message.text}")
+
+    def _error(self, error: Any) -> None:
+        if SCREENSHOT_STYLE not in str(error.error):
+            self.complaints.append(f"error: {error.error}")
 
     def _dialog(self, dialog: Any) -> None:
         self.complaints.append(f"dialog: {dialog.message}")

@@ -36,7 +36,8 @@ def open_with(page, cluster):
             parent, _, name = f"{folder}/{path}".rpartition("/")
             url = f"{cluster.address}/actions/upload?{urlencode({'folder': parent, 'name': name})}"
             assert page.request.put(url, data=data, headers={"Origin": cluster.address}).ok
-        page.goto(f"{cluster.address}/files/{folder}")
+        # A video whose request is held would delay the event `load`.
+        page.goto(f"{cluster.address}/files/{folder}", wait_until="domcontentloaded")
         page.evaluate("window.isSamePage = true")
 
     return open_folder
