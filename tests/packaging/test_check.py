@@ -139,7 +139,7 @@ def test_the_release_check_runs_every_test_and_every_other_step(check):
     assert from_source == {"quick", "simulator", "lived-in", *release_parts.numbered("sweep")}
     for step in ("mypy", "lint-imports", "packaging/build \n", "--arch arm64", "deb-test bookworm", "deb-test trixie"):
         assert calls.count(step) == 1, step
-    assert len(set(re.findall(r"venv-3\.\d+", calls))) == 3
+    assert len(set(re.findall(r"venv-3\.\d+", calls))) == 1  # the other version runs all other parts
     systemd_parts = re.search(r"^'' \| (.*)\) ;;", (ROOT / "tests/system/systemd-test").read_text(), re.M)[1].split(
         " | "
     )
