@@ -15,6 +15,7 @@ from typing import Final, cast
 
 from ralnode.api import Identity, KeyScope, ProgramKey, UsageError
 from ralnode.api.access import User
+from ralnode.api.errors import concerning
 from ralnode.engine.events import GivenKey
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
@@ -74,7 +75,8 @@ class ProgramKeys:
         try:
             check_path(folder or name)
         except ValueError as error:
-            raise UsageError(f"{folder[:200]!r} cannot be a folder: {error}. Nothing was changed") from None
+            with concerning("folder"):
+                raise UsageError(f"{folder[:200]!r} cannot be a folder: {error}. Nothing was changed") from None
         given = GivenKey(scope, folder, secrets.token_hex(8), owner.id if owner else "")
         await self._namespace.change(partial(add_key, name=name, key=given))
         return self._key(name, given)

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ralnode.api import UsageError
+from ralnode.api.errors import concerning
 from ralnode.core.typed_secrets import check_typable
 
 PASSWORD_CHARS_MIN: Final = 8
@@ -23,6 +24,7 @@ _N_MAX, _R_MAX, _P_MAX = 1 << 18, 16, 16
 """Records with higher parameters are rejected."""
 
 
+@concerning("password")
 def check_new_password(password: str) -> None:
     """Raise UsageError if a new password is not text, too short or too long."""
     check_typable(password, "password")

@@ -20,6 +20,7 @@ from ralnode.access import passwords, sign_ins, smb_passwords
 from ralnode.access.user_names import NAME_CHARS_MAX, find_name, is_user_name, names_like, normalize_name
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, Tree, UsageError
 from ralnode.api.access import Grant, Right, User
+from ralnode.api.errors import concerning
 from ralnode.api.paths import check_path
 from ralnode.engine.cluster import features
 from ralnode.engine.pool_view import PoolView
@@ -240,22 +241,30 @@ class Users:
         """
         _check_folder_count(len({*change.read, *change.write}))
         _check_folder_count(len(set(change.revoke)), present)
-        read = [await self._resolve_folder(each) for each in dict.fromkeys(change.read)]
-        write = [await self._resolve_folder(each) for each in dict.fromkeys(change.write)]
+        with concerning("read"):
+            read = [await self._grantable_folder(each) for each in dict.fromkeys(change.read)]
+        with concerning("write"):
+            write = [await self._grantable_folder(each) for each in dict.fromkeys(change.write)]
         revoke = [await self._resolve_folder(each) for each in dict.fromkeys(change.revoke)]
         if twice := set(read) & set(write) | set(revoke) & {*read, *write}:
             raise UsageError(f"{min(twice) or '/'} is given two different rights. Nothing was changed")
-        for folder in filter(None, (*read, *write)):
-            rows.check_unambiguous(folder)
-            for path in (*folders_above(folder), folder):
-                entry = await self._namespace.read(partial(ReadTransaction.stat, path=path))
-                if entry is not None and not entry.is_folder:
-                    raise UsageError(f"{path} is a file, and rights are given on folders. Nothing was changed")
-        for folder in read:
-            is_to_be_made = any(folder in folders_above(each) for each in write)
-            if not (is_to_be_made or await self._tree.is_folder(folder)):
-                raise UsageError(f"there is no folder {folder!r} to read. Nothing was changed. Create it first")
+        with concerning("read"):
+            for folder in read:
+                is_to_be_made = any(folder in folders_above(each) for each in write)
+                if not (is_to_be_made or await self._tree.is_folder(folder)):
+                    raise UsageError(f"there is no folder {folder!r} to read. Nothing was changed. Create it first")
         return RightsChange(tuple(read), tuple(write), tuple(revoke), change.is_admin)
+
+    async def _grantable_folder(self, typed: str) -> str:
+        folder = await self._resolve_folder(typed)
+        if not folder:
+            return folder
+        rows.check_unambiguous(folder)
+        for path in (*folders_above(folder), folder):
+            entry = await self._namespace.read(partial(ReadTransaction.stat, path=path))
+            if entry is not None and not entry.is_folder:
+                raise UsageError(f"{path} is a file, and rights are given on folders. Nothing was changed")
+        return folder
 
     async def _resolve_folder(self, typed: str) -> str:
         if typed == "/":
@@ -286,6 +295,7 @@ def _require_user(users: Mapping[str, User], typed: str) -> User:
     raise NotFoundError(f"there is no user {typed[:80]!r}; {hint}")
 
 
+@concerning("name")
 def _check_new_name(users: Mapping[str, User], name: str) -> None:
     """Raise RefusedError if a user has this name in any spelling, or if the pool has no room for another user."""
     if taken := names_like(users, name):
@@ -293,6 +303,7 @@ def _check_new_name(users: Mapping[str, User], name: str) -> None:
     rows.check_room(users)
 
 
+@concerning("admin")
 def _check_is_not_last_admin(users: Mapping[str, User], user: User) -> None:
     if [each.id for each in users.values() if each.grant.has(Right.ADMIN)] == [user.id]:
         raise RefusedError(f"{user.name} is the last admin. Nothing was changed. Make another user an admin first")
@@ -305,6 +316,7 @@ def _check_folder_count(count: int, present: Grant | None = None) -> None:
         raise UsageError(f"a user can have at most {FOLDERS_MAX} folders. Nothing was changed")
 
 
+@concerning("name")
 def _checked_name(typed: str) -> str:
     name = normalize_name(typed)
     if not is_user_name(name):

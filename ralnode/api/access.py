@@ -18,6 +18,7 @@ from ralnode.api.errors import (
     RalnodeError,
     StorageFullError,
     UnavailableError,
+    for_people,
 )
 from ralnode.api.policy import QuotaError
 from ralnode.util.filenames import is_equivalent
@@ -133,21 +134,16 @@ class Grant:
         """
         if self.has(Right.DIAGNOSTICS):
             return error
-        discreet = (kind(text) for kind, text in _REDACTED_MESSAGES if isinstance(error, kind))
-        return next(discreet, None) or _without_command_advice(error)
+        for kind, text in _REDACTED_MESSAGES:
+            if isinstance(error, kind):
+                discreet = kind(text)
+                discreet.parameter = error.parameter
+                return discreet
+        return for_people(error)
 
 
 FULL_CONTROL: Final = Grant(write=("",), rights=frozenset(Right))
 """The grant of an admin."""
-
-
-def _without_command_advice(error: RalnodeError) -> RalnodeError:
-    """Return an error without its closing advice to run a command, since users have no command line."""
-    if error.without_command_advice == str(error):
-        return error
-    # Only the classes of `ralnode.api.errors` are known to take a message as their argument.
-    kind: type[RalnodeError] = next(each for each in type(error).__mro__ if each.__module__ == RalnodeError.__module__)
-    return kind(error.without_command_advice)
 
 
 def _is_in_any(path: str, folders: tuple[str, ...]) -> bool:

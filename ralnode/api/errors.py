@@ -6,17 +6,25 @@ A message says what was being done, to which thing, what was found, what to do, 
 """
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 _OUTCOME = re.compile(r"\. Nothing was \w+")
 """The sentence that says what was changed. Plugins and peers give a message as one text, so it is found only here."""
-_COMMAND_ADVICE = re.compile(r"\. (?=[A-Z][^.]*(?:: |[(`])ralnode [a-z])")
-"""The start of a sentence that recommends a command. Such sentences stand at the end of a message."""
+_COMMAND_MENTION = re.compile(r" \(`?(?:ralnode |--)[a-z][^()]*\)| with `ralnode [^`]*`")
+"""A command or option that only adds to a sentence, as in "raise the capacity (ralnode capacity)"."""
+_COMMAND_ADVICE = re.compile(
+    r"(?:[.;]|,(?= (?:or|and) )) (?=(?:(?!, (?:or|and) )[^.;])*?(?:(?:: |`)ralnode | --)[a-z])"
+)
+"""The start of a sentence or clause that recommends a command or option. Such advice stands at the end of a message."""
 
 
 class RalnodeError(Exception):
     """Base of every error a user may see as one line."""
 
     exit_code = 1
+    parameter = ""
+    """The parameter of the request that has to change, if that is known. A form shows the error beside that field."""
 
     @property
     def failure(self) -> str:
@@ -28,12 +36,29 @@ class RalnodeError(Exception):
         """The message without its "Nothing was changed", which is untrue for a caller that has done a part of its work."""
         return _OUTCOME.sub("", str(self))
 
-    @property
-    def without_command_advice(self) -> str:
-        """The message without its closing advice to run a command, for readers who have no command line."""
-        text = str(self)
-        advice = _COMMAND_ADVICE.search(text, max(0, text.rfind("Nothing was ")))  # a file's name may look like advice
-        return text[: advice.start()] if advice else text
+
+@contextmanager
+def concerning(parameter: str) -> Iterator[None]:
+    """Name the `parameter` of each error that a block or a decorated function raises, unless it has one."""
+    try:
+        yield
+    except RalnodeError as error:
+        error.parameter = error.parameter or parameter
+        raise
+
+
+def without_commands(message: str) -> str:
+    """Return a message without its advice to run a command, for readers who have no command line."""
+    start = max(0, message.rfind(". Nothing was "))  # a file's name, which comes before, may look like advice
+    advice = _COMMAND_MENTION.sub("", message[start:])
+    return message[:start] + _COMMAND_ADVICE.split(advice)[0]
+
+
+def for_people[E: RalnodeError](error: E) -> E:
+    """Return a copy of an error whose message recommends no command."""
+    copy = type(error).__new__(type(error), without_commands(str(error)))  # the constructors differ
+    copy.__dict__.update(error.__dict__)
+    return copy
 
 
 class UsageError(RalnodeError):

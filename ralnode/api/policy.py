@@ -47,6 +47,11 @@ class Policy:
 class QuotaError(StorageFullError):
     """A write would take a folder over its quota."""
 
+    def __init__(self, message: str, folder: str = "") -> None:
+        """`folder` is the folder with that quota, if it is known."""
+        super().__init__(message)
+        self.folder = folder
+
 
 def check_policy_change(change: PolicyChange) -> None:
     """Raise UsageError for an unknown setting, or a value out of its range."""

@@ -16,6 +16,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import RalnodeError, UnavailableError, UsageError
+from ralnode.api.errors import concerning
 from ralnode.util.quantities import format_duration
 from ralnode_ui_web.guard import Form
 from ralnode_ui_web.replies import Views, form_route, go_to, node_of
@@ -41,7 +42,6 @@ class NotificationViews(Views):
         return self._replies.form_page(
             request, "notifications.html", error, tab="overview",
             targets=overview["targets"], delay=format_duration(overview["delay_seconds"]), mail_schemes=_MAIL_SCHEMES,
-            problem=sentence(error.without_command_advice) if error else "",
             open_kind=request.state.form.text("kind") if error else "",
         )  # fmt: skip
 
@@ -80,6 +80,7 @@ def _url_of(form: Form) -> str:
     raise UsageError("choose ntfy, mail with its encryption, or a URL. Nothing was changed")
 
 
+@concerning("server")
 def _server(form: Form) -> str:
     server = form.text("server").strip()
     if not _SERVER.fullmatch(server):

@@ -15,6 +15,7 @@ from typing import Final
 from unicodedata import normalize
 
 from ralnode.api import NotFoundError, RefusedError, UnavailableError, UsageError
+from ralnode.api.errors import concerning
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.copy_survey import wait_for_files
 from ralnode.control.commands.declaration import command
@@ -111,6 +112,7 @@ async def preview(node: ControlAccess, params: PathParams) -> RestorePreview:
     return await found.preview()
 
 
+@concerning("name")
 def _checked_name(typed: str) -> str:
     """Return the stored form of a new snapshot's name. Raise UsageError unless `FOLDER@NAME` can mean only a snapshot."""
     name = normalize("NFC", typed)

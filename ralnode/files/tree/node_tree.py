@@ -30,6 +30,7 @@ from ralnode.api import (
     UsageError,
     joined_etag,
 )
+from ralnode.api.errors import concerning
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
@@ -417,7 +418,8 @@ class _NewFile(NamedTuple):
 def check_rename(table: Table, old: str, new: str, *, replaces: bool) -> None:
     """Raise RefusedError if the new path is taken or lies in the old one, and NotFoundError if the old one is missing."""
     if not replaces and table.exists(new):
-        raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
+        with concerning("replaces"):
+            raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
     check_movable(table, old, new)
 
 

@@ -66,7 +66,8 @@ class Refusals:
         return QuotaError(
             f"there is no room for {path} unless old trash or idle uploads go. They were kept, because "
             f"with up to {format_size(most_charged_bytes)} it may exceed the quota of {folder}. Nothing was stored. "
-            f"{self.upload_evictor.advice()}{self._trash_advice()}You can also raise that quota (ralnode set --quota)"
+            f"{self.upload_evictor.advice()}{self._trash_advice()}You can also raise that quota (ralnode set --quota)",
+            folder,
         )
 
     def _advise(self, uncommitted: BytesByCopies, *, is_disk_full: bool) -> str:

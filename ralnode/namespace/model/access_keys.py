@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from ralnode.api import Facts, NotFoundError, RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant, User
+from ralnode.api.errors import concerning
 from ralnode.engine.events import GivenKey
 from ralnode.namespace.model.encodings import KEYS
 from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts
@@ -42,7 +43,8 @@ def add_key(batch: WriteBatch, name: str, key: GivenKey) -> None:
     """Store a new key. Raises RefusedError if it exceeds its owner's rights, its name is taken, or there are too many."""
     users = users_in(batch.table)
     if not is_allowed(key, users):
-        raise RefusedError(f"you may not {key.scope} this folder, so neither may your key. Nothing was changed")
+        with concerning("folder"):
+            raise RefusedError(f"you may not {key.scope} this folder, so neither may your key. Nothing was changed")
     delete_disallowed_keys(batch)
     there = keys_in(batch.table)
     owned_count = sum(each.owner_id == key.owner_id for each in there.values())

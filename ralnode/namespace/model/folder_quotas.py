@@ -209,7 +209,7 @@ def _room_in_quota(
         cause = QuotaExcessError(
             charge.path, max(0, added_bytes), folder, quota_bytes, used, open_bytes, shortfall_bytes
         )
-        raise QuotaError(str(cause)) from cause
+        raise QuotaError(str(cause), folder) from cause
     if found:
         sizes = {row.content.root: row.content.size_bytes for row in found}
         found += _rows_of_step(candidates, quota_bytes // STEP_PARTS - sum(sizes.values()))
@@ -245,16 +245,16 @@ class QuotaExcessError(QuotaError):
     ) -> None:
         self.shortfall_bytes = shortfall_bytes
         self._open_bytes = open_bytes
-        self._path, self._added_bytes, self._folder, self._quota_bytes = path, added_bytes, folder, quota_bytes
+        self._path, self._added_bytes, self.folder, self._quota_bytes = path, added_bytes, folder, quota_bytes
         self._used_bytes = used.used_bytes
-        super().__init__(self._message(used))
+        super().__init__(self._message(used), folder)
 
     def after_rollback(self, table: Table) -> QuotaError:
         """Return this refusal with the usage that the folder has without the change."""
-        return QuotaError(self._message(usage(table, self._folder)))
+        return QuotaError(self._message(usage(table, self.folder)), self.folder)
 
     def _message(self, used: QuotaUsage) -> str:
-        folder, earlier_bytes = self._folder, self._used_bytes - used.used_bytes
+        folder, earlier_bytes = self.folder, self._used_bytes - used.used_bytes
         earlier = f", after {format_size(earlier_bytes)} of other files" if earlier_bytes > 0 else ""
         reserved = f", and open files have reserved {format_size(self._open_bytes)}" if self._open_bytes else ""
         return (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.api import NotFoundError, OccupiedError, RefusedError
+from ralnode.api.errors import concerning
 from ralnode.api.paths import path_argument
 from ralnode.api.policy import PolicyChange
 from ralnode.namespace.model import folders
@@ -36,13 +37,14 @@ def check_addable(table: Table, folder: str, name: str) -> None:
     if table.kind_at(folder) not in (None, Kind.FOLDER, Kind.DAG):
         raise RefusedError(f"{folder} is a file, and only a folder can have a snapshot. Nothing was changed")
     existing = all_snapshots(table)
-    if any((each.folder, each.given_name) == (folder, name) for each in existing):
-        raise OccupiedError(
-            f"{folder} has a snapshot called {name} already. Nothing was changed. "
-            f"Choose another name, or remove it: ralnode snapshot remove {path_argument(folder)} {name}"
-        )
-    if table.exists(f"{folder}@{name}"):
-        raise OccupiedError(f"a file or folder is called {folder}@{name}. Nothing was changed. Choose another name")
+    with concerning("name"):
+        if any((each.folder, each.given_name) == (folder, name) for each in existing):
+            raise OccupiedError(
+                f"{folder} has a snapshot called {name} already. Nothing was changed. "
+                f"Choose another name, or remove it: ralnode snapshot remove {path_argument(folder)} {name}"
+            )
+        if table.exists(f"{folder}@{name}"):
+            raise OccupiedError(f"a file or folder is called {folder}@{name}. Nothing was changed. Choose another name")
     if len(existing) >= SNAPSHOTS_MAX:
         raise RefusedError(
             f"a pool holds at most {SNAPSHOTS_MAX:,} snapshots. Nothing was changed. See: ralnode snapshot list"
