@@ -20,7 +20,7 @@ REFUSED = [
     ("/account/users/parent", {"was_write": "", "was_read": "", "was_admin": "yes", "write": "own", "read": ""}, MISTYPED),
     ("/notifications", {"kind": "ntfy", "server": "a b"}, {"topic": "hush", "token": "hush"}),
     ("/notifications", {"kind": "mail", "server": "a b", "scheme": "smtps", "to": "a@b", "user": "me"}, {"password": "hush"}),
-    ("/notifications", {"kind": "url", "heartbeat": "yes"}, {"url": "hush"}),
+    ("/notifications", {"kind": "url", "name": "monitor", "heartbeat": "yes"}, {"url": "hush"}),
     ("/sign-in", {"name": "teen", "next": "/files/own", "remember": "yes"}, {"password": "hush-hush"}),
     ("/actions/set", {"path": "own", "copies": "3", "was_copies": "", "keep": "ages", "sync": "yes"}, {}),
     ("/actions/move", {"path": "own/a", "name": "b"}, {}),
@@ -41,7 +41,9 @@ async def test_every_refused_form_comes_back_with_its_choices_and_without_its_se
         answer = await parent.post(action, choices | secrets | consent)
         assert answer.status >= 400 and "hush" not in answer.text and "<i>" not in answer.text, action
         (form,) = (each for each in forms_to(action, answer) if each.get("kind") == choices.get("kind"))
-        assert {name: value for name, value in form.items() if name not in (*secrets, "dropped")} == choices
+        assert {name: value for name, value in form.items() if name not in (*secrets, "dropped", "ask")} == {
+            name: value for name, value in choices.items() if name != "ask"
+        }
 
 
 async def test_a_link_loses_its_password_only_if_its_maker_says_so(house):
@@ -72,7 +74,9 @@ async def test_a_users_new_password_is_not_skipped_after_an_error(house):
     await house.add_user("teen", write=["own"])
     action, before = "/account/users/teen", house.node.users.named("teen")
     (form,) = forms_to(action, await parent.get(action))
-    (form,) = forms_to(action, await parent.post(action, form | {"write": "new", "again": PASSWORD}))
+    (form,) = forms_to(
+        action, await parent.post(action, form | {"write": "new", "new_folders": "yes", "again": PASSWORD})
+    )
     assert (await parent.post(action, form)).status == 400 and house.node.users.named("teen") == before
     assert (await parent.post(action, form | {"without": "password"})).status == 303
     assert house.node.users.named("teen").grant.write == ("new",)

@@ -28,6 +28,7 @@ from ralnode.access.passwords import (
 from ralnode.access.reset_links import PageCredentials, rows_to_delete
 from ralnode.access.sign_ins import RESET_LINKS_OWNER, SHARED_PASSWORDS_OWNER
 from ralnode.api import ConfigError, Identity, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
+from ralnode.api.errors import concerning
 from ralnode.api.files import atomic_write, read_private
 from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web import bounds, hashing
@@ -176,11 +177,16 @@ class Accounts:
         """
         unknown = [scope for scope in scopes if scope not in SCOPES]
         if unknown or not scopes:
-            raise UsageError(f"a key needs one or more of the scopes {', '.join(SCOPES)}. Nothing was changed")
+            with concerning("scope"):
+                raise UsageError(f"a key needs one or more of the scopes {', '.join(SCOPES)}. Nothing was changed")
         if not name or len(name) > 64 or not name.isprintable() or any(token.name == name for token in self._tokens):
-            raise UsageError("a key needs a name of its own, of at most 64 printable characters. Nothing was changed")
+            with concerning("name"):
+                raise UsageError(
+                    "a key needs a name of its own, of at most 64 printable characters. Nothing was changed"
+                )
         if not 0 < days <= bounds.TOKEN_DAYS_MAX:
-            raise UsageError(f"a key lasts from 1 to {bounds.TOKEN_DAYS_MAX} days. Nothing was changed")
+            with concerning("days"):
+                raise UsageError(f"a key lasts from 1 to {bounds.TOKEN_DAYS_MAX} days. Nothing was changed")
         if len(self._tokens) >= bounds.TOKENS_MAX:
             raise RefusedError(f"there are {bounds.TOKENS_MAX} keys already; remove one first. Nothing was changed")
         secret, now = hashing.new_secret(TOKEN_PREFIX), self._now_ms()

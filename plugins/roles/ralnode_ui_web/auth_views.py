@@ -19,14 +19,23 @@ from ralnode.access.passwords import PASSWORD_CHARS_MIN
 from ralnode.access.user_names import find_name, normalize_name
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
 from ralnode.api.access import User
+from ralnode.api.errors import concerning
 from ralnode.api.tree_answers import QuotaUse
 from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web import bounds
 from ralnode_ui_web.accounts import ROLES
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import Replies, Views, go_to, node_of, redacted, safe_path, status_of
-from ralnode_ui_web.revocations import ask_unreached, report_change
-from ralnode_ui_web.text_format import sentence
+from ralnode_ui_web.replies import (
+    Replies,
+    TooManyAttemptsError,
+    Views,
+    as_result,
+    form_route,
+    go_to,
+    node_of,
+    safe_path,
+)
+from ralnode_ui_web.revocations import ask_unreached, gone_already, report_change
 from ralnode_ui_web.user_views import new_password
 from ralnode_ui_web.visitors import Authenticator, Visitor
 
@@ -55,13 +64,13 @@ class AuthViews(Views):
             Route("/sign-in/link", self.link_form, methods=["GET"]),
             Route("/sign-in/link", self.use_link, methods=["POST"]),
             Route("/sign-in/reset", self.reset_form, methods=["GET"]),
-            Route("/sign-in/reset", self.reset_password, methods=["POST"]),
+            form_route("/sign-in/reset", self.reset_password, self.reset_form),
             Route("/sign-out", self.sign_out, methods=["POST"]),
             Route("/account", self.account, methods=["GET"]),
-            Route("/account/own-password", self.set_own_password, methods=["POST"]),
-            Route("/account/password", self.set_password, methods=["POST"]),
-            Route("/account/tokens", self.add_token, methods=["POST"]),
-            Route("/account/tokens/remove", self.remove_token, methods=["POST"]),
+            form_route("/account/own-password", self.set_own_password, self.account),
+            form_route("/account/password", self.set_password, self.account),
+            form_route("/account/tokens", self.add_token, self.account),
+            form_route("/account/tokens/remove", self.remove_token, self.account),
         ]
 
     async def form(self, request: Request) -> Response:
@@ -105,28 +114,22 @@ class AuthViews(Views):
             return self._replies.page(request, "link.html", 401, code="", problem=problem)
         return await self._signed_in(request, "admin", "/account/users" if who.needs_password else "/overview")
 
-    async def reset_form(self, request: Request) -> Response:
-        return await self._reset_page(request, request.query_params.get("code", ""))
+    async def reset_form(self, request: Request, error: RalnodeError | None = None) -> Response:
+        code = request.state.form.text("code") or request.query_params.get("code", "")
+        try:
+            name = (await self._node.command("user_reset", {"code": code}))["name"]
+        except NotFoundError as ended:
+            name, error = "", ended
+        return self._replies.form_page(
+            request, "reset.html", error, name=name, code=code, password_chars_min=PASSWORD_CHARS_MIN
+        )
 
     async def reset_password(self, request: Request) -> Response:
         """Set the password that a user has chosen through a reset link, and sign the user in."""
         form, _ = _form_and_visitor(request)
-        code = form.text("code")
-        try:
-            answer = await self._node.command("user_reset", {"code": code, "password": new_password(form)})
-        except RalnodeError as error:
-            return await self._reset_page(request, code, status_of(error), sentence(str(redacted(request, error))))
+        answer = await self._node.command("user_reset", {"code": form.text("code"), "password": new_password(form)})
         user = await self._node.access.authenticate(answer["name"], new_password(form))
         return await self._signed_in(request, user.name, "/account?changed", user) if user else go_to("/sign-in")
-
-    async def _reset_page(self, request: Request, code: str, status: int = 200, problem: str = "") -> Response:
-        try:
-            name = (await self._node.command("user_reset", {"code": code}))["name"]
-        except NotFoundError as error:
-            name, status, problem = "", 404, sentence(str(error))
-        return self._replies.page(
-            request, "reset.html", status, name=name, code=code, problem=problem, password_chars_min=PASSWORD_CHARS_MIN
-        )
 
     async def sign_out(self, request: Request) -> Response:
         who, unstored = request.state.who, self._auth.accounts.signed_out
@@ -141,12 +144,12 @@ class AuthViews(Views):
             answer.headers.append("Set-Cookie", cookie)
         return answer
 
-    async def account(self, request: Request) -> Response:
+    async def account(self, request: Request, error: RalnodeError | None = None) -> Response:
         """Show the account. `changed` follows a new password, whose request has ended the session of that time."""
         if "changed" in request.query_params:
             for note in await ask_unreached(self._node, request.state.who):
                 request.state.who.flash(note.replace("`", ""))
-        return await self._account(request)
+        return await self._account(request, error)
 
     async def set_own_password(self, request: Request) -> Response:
         """Change the password of the user who is signed in. That signs out the user's other browsers."""
@@ -154,23 +157,18 @@ class AuthViews(Views):
         if who.user is None or who.session is None:
             raise UsageError("only a user who is signed in has a password of their own. Nothing was changed")
         if not self._attempts.take(who.address, time.monotonic()):
-            return await self._account(request, 429, problem=_TOO_MANY)
+            raise TooManyAttemptsError(_TOO_MANY)
         if await self._node.access.authenticate(who.user.name, form.text("current")) is None:
-            return await self._account(request, 400, problem="The current password is wrong. Nothing was changed.")
-        try:
-            await self._node.command("user_set", {"name": who.user.name, "password": new_password(form)})
-        except RalnodeError as error:
-            return await self._account(request, status_of(error), problem=sentence(str(redacted(request, error))))
+            with concerning("current"):
+                raise UsageError("the current password is wrong. Nothing was changed")
+        await self._node.command("user_set", {"name": who.user.name, "password": new_password(form)})
         user = await self._node.access.authenticate(who.user.name, new_password(form))
         return await self._signed_in(request, user.name, "/account?changed", user) if user else go_to("/sign-in")
 
     async def set_password(self, request: Request) -> Response:
         form, who = _form_and_visitor(request)
         role = form.text("role", "admin")
-        try:
-            await self._auth.accounts.set_password(role, new_password(form))
-        except RalnodeError as error:
-            return await self._account(request, status_of(error), problem=sentence(str(error)))
+        await self._auth.accounts.set_password(role, new_password(form))
         self._auth.sessions.end_role(role, but=who.session)
         self._node.note("info", f"{who.name} set the {role} password")
         notes = await ask_unreached(self._node, who)
@@ -180,21 +178,17 @@ class AuthViews(Views):
     async def add_token(self, request: Request) -> Response:
         form, who = _form_and_visitor(request)
         days = form.text("days", str(bounds.TOKEN_DAYS))
-        try:
-            secret = await self._auth.accounts.add_token(
-                form.text("name").strip(),
-                form.texts("scope"),
-                int(days) if days.isascii() and days.isdigit() else 0,
-                who.user.id if who.user else "",
-            )
-        except RalnodeError as error:
-            return await self._account(request, status_of(error), problem=sentence(str(error)))
-        self._node.note("info", f"{who.name} created the key {form.text('name').strip()}")
-        return await self._account(request, new_token=secret)
+        name = form.text("name").strip()
+        day_count = int(days) if days.isascii() and days.isdigit() else 0
+        owner_id = who.user.id if who.user else ""
+        secret = await self._auth.accounts.add_token(name, form.texts("scope"), day_count, owner_id)
+        self._node.note("info", f"{who.name} created the key {name}")
+        return as_result(await self._account(request, None, new_token=secret), "/account", key=name)
 
     async def remove_token(self, request: Request) -> Response:
         form, who = _form_and_visitor(request)
-        removed = await self._auth.accounts.remove_token(form.text("id"))
+        with gone_already("key"):
+            removed = await self._auth.accounts.remove_token(form.text("id"))
         self._node.note("info", f"{who.name} removed the key {removed.name}")
         who.flash(f"The key {removed.name} was removed.")
         return go_to("/account")
@@ -223,6 +217,7 @@ class AuthViews(Views):
             "signin.html",
             status,
             problem=problem,
+            wrong_field="password",
             next=where,
             name=request.state.form.text("name")[:64] if problem else "",
             remember=request.url.scheme == "https",
@@ -233,11 +228,12 @@ class AuthViews(Views):
         answer.headers.update(headers or {})
         return answer
 
-    async def _account(self, request: Request, status: int = 200, problem: str = "", new_token: str = "") -> Response:
+    async def _account(self, request: Request, error: RalnodeError | None, new_token: str = "") -> Response:
         accounts = self._auth.accounts
-        return self._replies.page(
-            request, "account.html", status, accounts=accounts.roles, tokens=accounts.tokens, now_ms=wall_ms(), new_token=new_token,
-            is_password_changed="changed" in request.query_params, problem=problem, session_count=self._auth.session_count,
+        reopened = next((each for each in accounts.tokens if each.name == request.query_params.get("key")), None)
+        return self._replies.form_page(
+            request, "account.html", error, accounts=accounts.roles, tokens=accounts.tokens, now_ms=wall_ms(), new_token=new_token,
+            is_password_changed="changed" in request.query_params, reopened=reopened, session_count=self._auth.session_count,
             password_chars_min=PASSWORD_CHARS_MIN, token_days=bounds.TOKEN_DAYS, quotas=await _own_quotas(request),
         )  # fmt: skip
 

@@ -18,6 +18,11 @@ SESSIONS_MAX: Final = 16
 FLASHES_MAX: Final = 8
 """The most messages that a session queues for its next page."""
 
+SUBMISSIONS_MAX: Final = 500
+"""The number of the latest forms whose repetition is recognised."""
+ANSWER_SECONDS: Final = 30.0
+"""The time for which the answer to a form stays in memory for a second tap. It may hold a secret."""
+
 LINK_SECONDS: Final = 15 * 60
 """The time for which a one-time sign-in link is valid."""
 LINKS_MAX: Final = 8

@@ -64,7 +64,8 @@ class ConfinedNode:
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         """Run a command for the user's own keys or links, or one that moves or deletes their files or previews that."""
         if name == "mv" and not params["erase_history"] and node is None:  # the tree's rename moves no key or share
-            return asdict(await self.tree.rename(params["old"], params["new"], into_folder=params["into_folder"]))
+            options = {"into_folder": params["into_folder"], "replaces": params.get("replaces", False)}
+            return asdict(await self.tree.rename(params["old"], params["new"], **options))
         if name == "preview_mv" and self._user_name and node is None:
             return await self._preview_moves(params)
         if name == "renamed_path" and node is None:
@@ -88,7 +89,9 @@ class ConfinedNode:
         typed = zip(params["old"], params["new"], strict=True)
         moves = [await self.tree.check_move(old, new, into_folder=params["into_folder"]) for old, new in typed]
         checked = {"old": [old for old, _ in moves], "new": [new for _, new in moves]}
-        return await self._node.command("preview_mv", {**checked, "into_folder": False, "user": self._user_name})
+        return await self._node.command(
+            "preview_mv", {**params, **checked, "into_folder": False, "user": self._user_name}
+        )
 
 
 class _Waypoint:

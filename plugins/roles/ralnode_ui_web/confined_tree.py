@@ -279,9 +279,9 @@ class ConfinedTree:
         return old, await self.check_writable(new)
 
     @_redacting
-    async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
+    async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
         old, new = await self.check_move(old, new, into_folder=into_folder)
-        moved = await self._tree.rename(old, new, may_shorten_keep=False)
+        moved = await self._tree.rename(old, new, replaces=replaces, may_shorten_keep=False)
         return replace(moved, warning=moved.fewer_copies and f"{moved.fewer_copies}. An admin can change that.")
 
     @_redacting

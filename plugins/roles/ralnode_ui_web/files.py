@@ -30,7 +30,7 @@ from ralnode_ui_web.fragments import View
 from ralnode_ui_web.listings import locate_past, read_listing, read_page, read_query
 from ralnode_ui_web.media import TEXT, type_of
 from ralnode_ui_web.past_views import past_warnings, show_moments
-from ralnode_ui_web.replies import Replies, Views, error_reply_of, go_to, node_of
+from ralnode_ui_web.replies import Replies, Views, error_reply_of, go_to, node_of, redacted
 from ralnode_ui_web.selection_views import SelectionViews
 from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.text_format import address, sentence
@@ -94,7 +94,9 @@ class Files(Views):
         try:
             query, first = await locate_past(request, query)
         except NotFoundError as error:
-            response = self._tab(request, "past.html", query, listed=None, problem=sentence(str(error)))
+            response = self._tab(
+                request, "past.html", query, listed=None, problem=sentence(str(redacted(request, error)))
+            )
             log_refusal(404, str(error))
             response.status_code = 404
             return response

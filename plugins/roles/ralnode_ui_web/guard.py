@@ -34,6 +34,7 @@ from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.logged_targets import logged_target
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
 from ralnode_ui_web.route_rights import Need, must_wait, need_of_request
+from ralnode_ui_web.submissions import Submissions
 from ralnode_ui_web.visitors import Authenticator, Visitor
 from ralnode_ui_web.zones import adopt_zone
 
@@ -175,6 +176,7 @@ class Guard:
     ) -> None:
         """`figures` has the handlers, by path, that answer a visitor who may see only health and figures."""
         self._app = app
+        self._submissions = Submissions(app, replies)
         self._routes = [route for route in app.routes if isinstance(route, (Route, Mount))]
         self._node = node
         self._auth = auth
@@ -200,13 +202,13 @@ class Guard:
         except RalnodeError as error:
             refusal = error_reply_of(error)
         if refusal is None:
-            await self._app(scope, connection.receive, connection.send)
+            await self._submissions(scope, connection.receive, connection.send)
         else:
             answer = self._replies.error_reply(request, refusal) if isinstance(refusal, ErrorReply) else refusal
             await answer(scope, receive, connection.send)
 
     async def _check(self, request: Request, connection: _GuardedConnection) -> Any:
-        """Return None if the request may pass, or else the `ErrorReply` or response to send instead."""
+        """Return None if the request may pass, or else the `ErrorReply` or the answer to send instead."""
         method = request.method
         if not self._hosts.is_ours(request.headers.get("host", "")):
             text = "ralnode does not accept this host name. Use the IP address, or add the name to [ui.web] hosts."
@@ -234,11 +236,12 @@ class Guard:
             return ErrorReply(403, f"{text} Nothing was changed.")
         if who.sees_only_figures and method in _SAFE and request.scope["path"] in self._figures:
             return await self._figures[request.scope["path"]](request)
-        if not need.is_met_by(who.grant):
-            return self._refuse(request, who)
-        if method in _SAFE or request.scope["path"] in _UPLOADS:  # upload_views.py takes those bodies
-            return None
-        return await _take_body(request, connection.receive)
+        is_form = method not in _SAFE and request.scope["path"] not in _UPLOADS  # upload_views.py takes those bodies
+        if is_form and (
+            answer := await _take_body(request, connection.receive) or self._submissions.repetition(request)
+        ):
+            return answer
+        return None if need.is_met_by(who.grant) else self._refuse(request, who)
 
     def _node_for(self, who: Visitor, request: Request) -> NodeApi | ConfinedNode:
         """Return the node for a visitor's routes. Only a grant that extends to the whole pool gets the real one."""

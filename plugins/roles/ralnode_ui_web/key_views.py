@@ -13,9 +13,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from ralnode.access.user_names import key_prefix
 from ralnode.api import RalnodeError, UsageError
-from ralnode_ui_web.replies import Views, form_route, node_of
-from ralnode_ui_web.revocations import report_change
+from ralnode.api.errors import concerning
+from ralnode_ui_web.actions import is_ticked
+from ralnode_ui_web.replies import Views, as_result, form_route, node_of
+from ralnode_ui_web.revocations import gone_already, report_change
 from ralnode_ui_web.shown_addresses import key_as_reached
 
 _SCOPES: Final = {"write": "read and write", "read": "only read"}
@@ -28,7 +31,7 @@ class KeyViews(Views):
         return [
             Route("/account/keys", self.show, methods=["GET"]),
             form_route("/account/keys", self.add, self.show),
-            Route("/account/keys/remove", self.remove, methods=["POST"]),
+            form_route("/account/keys/remove", self.remove, self.show),
         ]
 
     async def show(
@@ -36,8 +39,11 @@ class KeyViews(Views):
     ) -> Response:
         listed = (await node_of(request).command("token", {}))["tokens"]
         keys = sorted((key for key in listed if key["scopes"][0] in _SCOPES), key=itemgetter("name"))
+        name, user = request.query_params.get("key", ""), request.state.who.user
+        names = (name, key_prefix(user) + name) if user else (name,)
+        reopened = next((key for key in keys if key["name"] in names), None)
         return self._replies.form_page(
-            request, "keys.html", error, tab="files", keys=keys, scopes=_SCOPES, created=created
+            request, "keys.html", error, tab="files", keys=keys, scopes=_SCOPES, created=created, reopened=reopened
         )
 
     async def add(self, request: Request) -> Response:
@@ -51,25 +57,32 @@ class KeyViews(Views):
             "folder": folder,
             "user": request.state.who.user_name,
         }
-        await _check_folder(request, scope, folder.strip("/"))
-        created = await node_of(request).command("token", params)
+        with concerning("folder"):
+            await _check_folder(request, scope, folder.strip("/"))
+        with concerning("name"):
+            created = await node_of(request).command("token", params)
         self._node.note("info", f"{request.state.who.name} created the key {name}")
-        return await self.show(request, created=key_as_reached(request, created))
+        page = await self.show(request, created=key_as_reached(request, created))
+        return as_result(page, "/account/keys", key=name)
 
     async def remove(self, request: Request) -> Response:
         name, who = request.state.form.text("name"), request.state.who
-        removed = await node_of(request).command("token", {"action": "remove", "name": name})
+        with gone_already("key"):
+            removed = await node_of(request).command("token", {"action": "remove", "name": name})
         self._node.note("info", f"{who.name} removed the key {name}")
         text = f"The key {name} was removed."
         return report_change(request, self._replies, text, removed.get("notes", ()), "/account/keys")
 
 
 async def _check_folder(request: Request, scope: str, folder: str) -> None:
-    """Raise UsageError if a user's read key would open nothing. An admin may make a key for a future folder."""
-    if (
-        scope == "read"
-        and folder
-        and not request.state.who.is_admin
-        and not await node_of(request).tree.is_folder(folder)
-    ):
+    """Raise UsageError for a missing folder, unless the form says that it is still to come.
+
+    A user's read key for such a folder would open nothing.
+    """
+    form, who, tree = request.state.form, request.state.who, node_of(request).tree
+    if not folder or await tree.is_folder(await tree.resolve(folder)):
+        return
+    if not who.is_admin and scope == "read":
         raise UsageError(f"you have no folder {folder!r}. Nothing was changed")
+    if is_ticked(form, "ask") and not is_ticked(form, "new_folder"):
+        raise UsageError(f"there is no folder {folder!r}. Nothing was changed. Correct it, or tick the box below")

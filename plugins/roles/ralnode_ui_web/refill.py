@@ -3,6 +3,8 @@
 `Replies.page` passes every such page through `refill`, so a template only states the defaults of its fields. Otherwise
 a forgotten field would fall back to its default, which is often the more open choice.
 
+The refusal's paragraph moves from the top of the page into that form, and there to the field that has caused it.
+
 A secret is never sent back. It is a password field, or a field with the attribute `data-secret`. If an optional secret
 was dropped, the form remembers that, and `check_secrets` refuses it until the secret is typed again or given up.
 
@@ -22,6 +24,7 @@ from urllib.parse import unquote
 from markupsafe import escape
 
 from ralnode.api import UsageError
+from ralnode.api.errors import concerning
 
 Fields = Mapping[str, Sequence[str]]
 """The values of a form's fields, by name."""
@@ -33,6 +36,13 @@ _OPTION: Final = re.compile(r"(<option\b[^>]*>)([^<]*)")
 _TEXTAREA: Final = re.compile(r"(<textarea\b[^>]*>)[^<]*")
 _ATTRIBUTE: Final = re.compile(r'\s([\w-]+)(?:="([^"]*)")?')
 
+_PROBLEM: Final = re.compile(r'<p class="problem" role="alert">(.*?)</p>', re.DOTALL)
+_CONTROL: Final = re.compile(r"<(?:input|select|textarea)\b[^>]*>")
+_ROW_END: Final = re.compile(r"</(?:div|p|fieldset)>|(?=</form>)")
+"""The end of the element that holds a control with its label, or else of the form."""
+
+ONCE_FIELD: Final = "once"
+"""The hidden field by which `submissions.py` recognises a repeated form."""
 _EARLIER_PREFIX: Final = "was_"
 """The start of the hidden fields that hold what the form showed at first. They are the only hidden ones to be refilled."""
 _REPEAT_FIELD: Final = "again"
@@ -43,10 +53,22 @@ _WITHOUT_FIELD: Final = "without"
 """The checkbox with which the visitor gives up such a secret."""
 
 
-def refill(html: str, path: str, sent: Fields) -> str:
-    """Return a page in which the form that was posted to `path` shows the fields that were sent.
+def mark_forms(html: str, mark: str) -> str:
+    """Return a page in which every form that can be posted has `mark` in the field `once`, except for uploads."""
+    field = f'<input type="hidden" name="{ONCE_FIELD}" value="{mark}"></form>'
 
-    If several forms post to that path, their hidden fields tell them apart.
+    def add_field(form: re.Match[str]) -> str:
+        is_posted = 'method="post"' in form[0] and 'enctype="' not in form[0]
+        return form[0].removesuffix("</form>") + field if is_posted else form[0]
+
+    return _FORM.sub(add_field, html)
+
+
+def refill(html: str, path: str, sent: Fields, wrong_field: str | None = None) -> str:
+    """Return a page in which the form that was posted to `path` shows the fields that were sent, and the refusal.
+
+    If several forms post to that path, their hidden fields tell them apart. `wrong_field` names the field that has
+    caused the refusal. It is "" if that is not known, and None if no field is to blame.
     """
     forms = [form for form in _FORM.finditer(html) if unquote(unescape(form[1])) == path]
     if len(forms) > 1:
@@ -56,14 +78,47 @@ def refill(html: str, path: str, sent: Fields) -> str:
     filled = _INPUT.sub(partial(_fill_input, sent), forms[0][0])
     filled = _SELECT.sub(partial(_fill_select, sent), filled)
     filled = _TEXTAREA.sub(partial(_fill_textarea, sent), filled)
-    return html[: forms[0].start()] + filled + html[forms[0].end() :]
+    before = html[: forms[0].start()]
+    problem = _PROBLEM.search(before)
+    if problem and _visible_controls(filled):  # a lone button may belong to another row, or be folded away
+        before = before.replace(problem[0], "", 1)
+        filled = _with_problem(filled, problem[1], wrong_field)
+    return before + filled + html[forms[0].end() :]
 
 
 def check_secrets(sent: Fields) -> None:
     """Raise UsageError if a form has lost a secret that the visitor has neither typed again nor given up."""
     for name in sent.get(_DROPPED_FIELD, ()):
         if not any(sent.get(name, ())) and name not in sent.get(_WITHOUT_FIELD, ()):
-            raise UsageError(f"type the {name[:40]} again, or tick the box below it. Nothing was changed")
+            with concerning(name):
+                raise UsageError(f"type the {name[:40]} again, or tick the box below it. Nothing was changed")
+
+
+def _with_problem(form: str, problem: str, wrong_field: str | None) -> str:
+    """Put a refusal below its field, or else at the top of the form. The focus brings it into sight."""
+    control = _find_control(form, wrong_field)
+    start = '<p class="problem" role="alert" id="problem"'
+    if control is None:
+        return form.replace(">", f'>{start} tabindex="-1" autofocus>{problem}</p>', 1)
+    described_by = f"problem {_attributes(control[0]).get('aria-describedby', '')}".strip()
+    tag = f'{_without(control[0], "aria-describedby")[:-1]} aria-invalid="true" aria-describedby="{described_by}">'
+    rest = _ROW_END.sub(lambda end: f"{end[0]}{start}>{problem}</p>", form[control.end() :], count=1)
+    unfocused = _CONTROL.sub(lambda each: _without(each[0], "autofocus"), form[: control.start()])
+    return unfocused + _with_flag(tag, "autofocus", is_set=True) + rest
+
+
+def _find_control(form: str, name: str | None) -> re.Match[str] | None:
+    """Return the visible control of this name. If a field is to blame and the form has only one for text, it is that one."""
+    visible = _visible_controls(form)
+    for control in visible:
+        if name and _attributes(control[0]).get("name") == name:
+            return control
+    typed = [each for each in visible if _attributes(each[0]).get("type") not in ("checkbox", "radio")]
+    return typed[0] if len(typed) == 1 and name is not None else None
+
+
+def _visible_controls(form: str) -> list[re.Match[str]]:
+    return [each for each in _CONTROL.finditer(form) if _attributes(each[0]).get("type") != "hidden"]
 
 
 def _has_sent_hidden_fields(form: str, sent: Fields) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import wraps
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
@@ -26,15 +26,21 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.access import Grant
+from ralnode.api.errors import for_people
+from ralnode.api.policy import QuotaError
 from ralnode.internal.entrances.reverse_proxy import prefix_of
 from ralnode.serving.http_refusals import log_refusal
 from ralnode.util.wall_clock import wall_ms
-from ralnode_ui_web.refill import check_secrets, refill
+from ralnode_ui_web import hashing
+from ralnode_ui_web.refill import check_secrets, mark_forms, refill
 from ralnode_ui_web.retry import Retry, retry_of
 from ralnode_ui_web.templating import Templates
-from ralnode_ui_web.text_format import sentence
+from ralnode_ui_web.text_format import address, sentence
 
 NO_STORE: Final = {"Cache-Control": "no-store"}
+RESULT_HEADER: Final = "Content-Location"
+_FIELD_STATUSES: Final = (400, 401, 404, 409)
+"""The statuses of the refusals that a wrong field can cause."""
 _URL_START: Final = re.compile(r'\s(?:href|src|action|formaction|poster|data-live|data-(?:[\w-]+-)?url)="(?=/(?![/>]))')
 """The start of an attribute that holds a root-relative URL.
 
@@ -46,12 +52,17 @@ class ForbiddenError(RefusedError):
     """The visitor's grant does not allow a part of the request. This becomes status 403."""
 
 
+class TooManyAttemptsError(RefusedError):
+    """The visitor has guessed a password too often. This becomes status 429."""
+
+
 _STATUS: Final[tuple[tuple[type[RalnodeError], int], ...]] = (
     (UsageError, 400),
     (NotFoundError, 404),
     (UnavailableError, 503),
     (StorageFullError, 507),
     (ForbiddenError, 403),
+    (TooManyAttemptsError, 429),
     (RefusedError, 409),
 )
 _TITLES: Final = {
@@ -75,7 +86,8 @@ _TITLES: Final = {
 @dataclass(frozen=True, slots=True)
 class ErrorReply:
     """An error response that is not rendered yet. `kind` and `exit_code` go into the JSON form. `links` are pairs of
-    path and label for the HTML form, which also offers the form `retry`.
+    path and label for the HTML form, which also offers the form `retry`, with the text beside `wrong_field`.
+    `remedies` are links for admins.
     """
 
     status: int
@@ -85,6 +97,8 @@ class ErrorReply:
     exit_code: int = 77
     links: tuple[tuple[str, str], ...] = (("/files", "Back to your files"),)
     retry: Retry | None = None
+    wrong_field: str = ""
+    remedies: tuple[tuple[str, str], ...] = ()
 
     @property
     def title(self) -> str:
@@ -97,13 +111,30 @@ def status_of(error: RalnodeError) -> int:
 
 def error_reply_of(error: RalnodeError) -> ErrorReply:
     headers = {"Retry-After": "5"} if isinstance(error, UnavailableError) else None
-    return ErrorReply(status_of(error), f"{error}", headers, type(error).__name__, error.exit_code)
+    reply = ErrorReply(status_of(error), f"{error}", headers, type(error).__name__, error.exit_code)
+    return replace(reply, wrong_field=error.parameter, remedies=_remedies_of(error))
+
+
+def _remedies_of(error: RalnodeError) -> tuple[tuple[str, str], ...]:
+    """Return the pages on which an admin can do what the error's advice says for the command line."""
+    if isinstance(error, QuotaError) and error.folder:
+        return (address("settings", error.folder), "Change the quota"), (
+            address("trash", error.folder),
+            "Open the trash",
+        )
+    if isinstance(error, StorageFullError):
+        return ("/overview", "See what takes the space"), ("/trash", "Open the trash")
+    return (("/overview", "See the machines"),) if isinstance(error, UnavailableError) else ()
 
 
 def redacted(request: Request, error: RalnodeError) -> RalnodeError:
-    """Return an error as the sender of this request may see it. Pass every error through this before showing it."""
+    """Return an error as the sender of this request may see it. Pass every error through this before showing it.
+
+    Only programs get the advice to run a command.
+    """
     grant: Grant = request.state.who.grant
-    return grant.redact(error)
+    is_program = request.state.who.by_token or request.url.path.startswith("/api/")
+    return grant.redact(error if is_program else for_people(error))
 
 
 def node_of(request: Request) -> NodeApi:
@@ -134,6 +165,12 @@ def safe_path(path: str) -> str:
 def go_to(path: str) -> Response:
     """Redirect after a change, so that reloading the page does not repeat it."""
     return RedirectResponse(safe_path(path), 303, NO_STORE)
+
+
+def as_result(page: Response, path: str, **params: str) -> Response:
+    """Give an address to a page that shows a new secret. There the route shows the result without the secret."""
+    page.headers[RESULT_HEADER] = f"{quote(path)}?{urlencode(params, quote_via=quote)}"
+    return page
 
 
 def form_route(
@@ -171,7 +208,10 @@ class Replies:
         self._templates = templates
 
     def page(self, request: Request, template: str, http_status: int = 200, /, **values: Any) -> Response:
-        """Render a page. If it refuses a form, or `is_question` about one, that form keeps what was sent."""
+        """Render a page. If it refuses a form, or `is_question` about one, that form keeps what was sent.
+
+        A refusal is the value `problem`, which then stands beside the value `wrong_field` in that form.
+        """
         if http_status >= 400 and values.get("problem"):
             log_refusal(http_status, values["problem"])
         html = self._templates.get_template(template).render(
@@ -179,7 +219,10 @@ class Replies:
         )
         sent = request.state.form.fields
         if sent and (http_status >= 400 or values.get("is_question")):
-            html = refill(html, request.scope["path"], sent)
+            wrong_field = values.get("wrong_field", "") if http_status in _FIELD_STATUSES else None
+            html = refill(html, request.scope["path"], sent, wrong_field)
+        session = request.state.who.session
+        html = mark_forms(html, session.form_mark if session else hashing.new_secret())
         html = prefix_urls(html, prefix_of(request.scope))
         return HTMLResponse(html.encode("utf-8", "backslashreplace"), http_status, NO_STORE)
 
@@ -187,23 +230,27 @@ class Replies:
         """Render a page that has forms. `error` is the reason why one of them was refused, if it was."""
         if error is None:
             return self.page(request, template, **{"problem": "", **values})
-        return self.page(request, template, status_of(error), **{"problem": sentence(str(error)), **values})
+        refusal = {"problem": sentence(str(error)), "wrong_field": error.parameter}
+        return self.page(request, template, status_of(error), **{**refusal, **values})
 
     def offer_retry(self, request: Request, error: RalnodeError, kind: str) -> Response:
         """Return the error page for a refused change of this kind, with a form that corrects it."""
+        fields = request.state.form.fields
         is_correctable = not isinstance(error, ForbiddenError)
-        retry = retry_of(kind, request.scope["path"], request.state.form.fields) if is_correctable else None
+        retry = retry_of(kind, request.scope["path"], fields, error.parameter) if is_correctable else None
         return self.error_reply(request, replace(error_reply_of(error), retry=retry))
 
     def error_reply(self, request: Request, error_reply: ErrorReply) -> Response:
         log_refusal(error_reply.status, error_reply.text)
         headers = {**NO_STORE, **(error_reply.headers or {})}
+        remedies = error_reply.remedies if request.state.who.is_admin else ()
         if wants_json(request):
             table = {"error": error_reply.text, "class": error_reply.kind, "exit_code": error_reply.exit_code}
             return as_json(table, error_reply.status, headers)
         answer = self.page(
             request, "message.html", error_reply.status, status=error_reply.status, title=error_reply.title,
             text=sentence(error_reply.text), level="error", links=error_reply.links, retry=error_reply.retry,
+            wrong_field=error_reply.wrong_field, remedies=remedies,
         )  # fmt: skip
         answer.headers.update(headers)
         return answer

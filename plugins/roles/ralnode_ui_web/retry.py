@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.text.policy_text import SETTINGS
-from ralnode_ui_web.refill import Fields
+from ralnode_ui_web.refill import ONCE_FIELD, Fields
 
 _TEXTS: Final = {
     "move": {"name": "Name", "new": "New path"},
@@ -25,26 +25,33 @@ _BOXES: Final = {
     "undelete": {"trash_later": "Move files that came later to the trash"},
     "transfer": {"keep_both": "Keep both if a name is taken. Nothing is ever replaced."},
 }
-_CONSENTS: Final = frozenset({"confirmed", "typed", "told", "one_copy", "original_on", "partial"})
+_BUTTONS: Final = {"replaces": "Replace it…"}
+"""The labels of the buttons that lift a refusal, by the parameter that each of them sets."""
+_CONSENTS: Final = frozenset({"confirmed", "typed", "told", "one_copy", "original_on", "partial", *_BUTTONS})
 """The fields that answer a confirmation page. They are left out, since the corrected change has other effects."""
 
 
 @dataclass(frozen=True, slots=True)
 class Retry:
-    """A form that posts to `path`. `texts` and `boxes` have the labels of its visible fields."""
+    """A form that posts to `path`. `texts`, `boxes` and `buttons` have the labels of its visible controls."""
 
     path: str
     texts: dict[str, str]
     boxes: dict[str, str]
+    buttons: dict[str, str]
     hidden: list[tuple[str, str]]
 
 
-def retry_of(kind: str, path: str, sent: Fields) -> Retry | None:
-    """Return the form that repeats a refused change, or None if the visitor had nothing to choose."""
+def retry_of(kind: str, path: str, sent: Fields, parameter: str = "") -> Retry | None:
+    """Return the form that repeats a refused change, or None if the visitor had nothing to choose.
+
+    `parameter` is that of the refusal.
+    """
     texts = {name: label for name, label in _TEXTS.get(kind, {}).items() if name in sent}
     if not texts:
         return None
     boxes = _BOXES.get(kind, {})
-    left_out = {*texts, *boxes, *_CONSENTS}
+    left_out = {*texts, *boxes, *_CONSENTS, ONCE_FIELD}
     hidden = [(name, value) for name, values in sent.items() if name not in left_out for value in values]
-    return Retry(path, texts, boxes, hidden)
+    buttons = {name: label for name, label in _BUTTONS.items() if name == parameter}
+    return Retry(path, texts, boxes, buttons, hidden)

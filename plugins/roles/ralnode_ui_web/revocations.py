@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
 from starlette.requests import Request
 from starlette.responses import Response
 
-from ralnode.api import NodeApi, RalnodeError
+from ralnode.api import NodeApi, NotFoundError, RalnodeError, RefusedError
 from ralnode.api.access import Grant
 from ralnode_ui_web.replies import Replies, as_json, go_to, wants_json
 from ralnode_ui_web.visitors import Visitor
@@ -21,6 +22,15 @@ async def ask_unreached(node: NodeApi, who: Visitor) -> tuple[str, ...]:
     except RalnodeError:  # the change itself is made, so this must not look like its refusal
         return ("It is not known whether the other machines have heard of this.",)
     return tuple(answer.get("notes", ()))
+
+
+@contextmanager
+def gone_already(noun: str) -> Iterator[None]:
+    """Say in the page's words that a key or link cannot be revoked because it is gone."""
+    try:
+        yield
+    except NotFoundError:
+        raise RefusedError(f"this {noun} is gone already") from None
 
 
 def report_change(

@@ -10,6 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from starlette.responses import Response
+
 from ralnode.api.access import User
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import SESSIONS_MAX
@@ -37,6 +39,10 @@ class Session:
     began_at: float
     used_at: float
     flashes: list[Flash] = field(default_factory=list)
+    form_mark: str = field(default_factory=hashing.new_secret)
+    """The value of the field `once` in the forms that are shown now. Each form that is sent changes it."""
+    results: dict[str, Response] = field(default_factory=dict)
+    """The pages with a secret that the browser is about to fetch, by address. `submissions.py` drops them soon."""
     deletion: Deletion | None = None
     """The latest deletion, while it can be undone."""
     is_ended: bool = False

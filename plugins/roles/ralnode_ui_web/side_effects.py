@@ -37,8 +37,11 @@ def move_params(old: str, new: str, *, into_folder: bool = False, erases: bool) 
     return {"old": old, "new": new, "into_folder": into_folder, "with_rights": True, "erase_history": erases}
 
 
-async def preview_moves(node: NodeApi, moves: Mapping[str, str], *, into_folder: bool) -> SideEffects:
-    found = await node.command("preview_mv", {"old": [*moves], "new": [*moves.values()], "into_folder": into_folder})
+async def preview_moves(
+    node: NodeApi, moves: Mapping[str, str], *, into_folder: bool, replaces: bool = False
+) -> SideEffects:
+    params = {"old": [*moves], "new": [*moves.values()], "into_folder": into_folder, "replaces": replaces}
+    found = await node.command("preview_mv", params)
     return SideEffects(tuple(found["notes"]), tuple(found["exposed"]))
 
 

@@ -13,6 +13,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError
+from ralnode.api.errors import concerning
 from ralnode.api.finding import FoundPage
 from ralnode.api.past import MixedRestoreError
 from ralnode.api.paths import path_argument
@@ -50,7 +51,7 @@ class SnapshotViews(Views):
             Route("/snapshots/restore", self.ask_to_restore, methods=["GET"]),
             form_route("/snapshots/restore", self.restore, self.ask_to_restore),
             Route("/snapshots/remove", self.ask_to_remove, methods=["GET"]),
-            Route("/snapshots/remove", self.remove, methods=["POST"]),
+            form_route("/snapshots/remove", self.remove, self.show),
         ]
 
     async def show(self, request: Request, error: RalnodeError | None = None) -> Response:
@@ -66,7 +67,8 @@ class SnapshotViews(Views):
     async def add(self, request: Request) -> Response:
         form = request.state.form
         params = {"path": form.text("path"), "name": form.text("name").strip()}
-        added = await self._node.command("snapshot_add", params)
+        with concerning("path"):
+            added = await self._node.command("snapshot_add", params)
         self._report(request, f"added the snapshot {_Place(added['snapshot']).reference}", added["notes"])
         return go_to(_list_href(added["snapshot"]))
 

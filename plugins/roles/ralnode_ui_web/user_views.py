@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -11,11 +11,14 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
+from ralnode.access.users import FOLDERS_MAX
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
+from ralnode.api.errors import concerning
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import PolicyAnswer
+from ralnode_ui_web.actions import is_ticked
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import ForbiddenError, Replies, Views, form_route, node_of
+from ralnode_ui_web.replies import ForbiddenError, Replies, Views, as_result, form_route, node_of
 from ralnode_ui_web.revocations import report_change
 from ralnode_ui_web.shown_addresses import LinkAddresses
 from ralnode_ui_web.text_format import sentence
@@ -36,7 +39,7 @@ class UserViews(Views):
             form_route("/account/users", self.add, self.show_all),
             Route("/account/users/{name}", self.show, methods=["GET"]),
             form_route("/account/users/{name}", self.change, self.show),
-            Route("/account/users/{name}/reset", self.add_reset_link, methods=["POST"]),
+            form_route("/account/users/{name}/reset", self.add_reset_link, self.show),
             form_route("/account/users/{name}/remove", self.remove, self.show),
         ]
 
@@ -55,8 +58,9 @@ class UserViews(Views):
         if user is None:
             raise NotFoundError("there is no such user")
         return self._replies.form_page(
-            request, "user.html", error, user=user, reset=reset, password_chars_min=PASSWORD_CHARS_MIN
-        )
+            request, "user.html", error, user=user, reset=reset, is_reopened="reset" in request.query_params,
+            password_chars_min=PASSWORD_CHARS_MIN,
+        )  # fmt: skip
 
     async def add(self, request: Request) -> Response:
         form: Form = request.state.form
@@ -64,11 +68,15 @@ class UserViews(Views):
             "name": form.text("name").strip(), "password": new_password(form), "admin": form.text("admin") == "yes",
             "read": _folders(form, "read"), "write": _folders(form, "write"),
         }  # fmt: skip
-        return self._report(request, "added", await node_of(request).command("user_add", params))
+        with concerning("write"):
+            await _question_new_folders(request, _folders(form, "write"))
+            return self._report(request, "added", await node_of(request).command("user_add", params))
 
     async def change(self, request: Request) -> Response:
         params = {"name": request.path_params["name"], "keep_an_admin": True, **_edits(request.state.form)}
-        return self._report(request, "changed", await node_of(request).command("user_set", params))
+        with concerning("write"):
+            await _question_new_folders(request, params["write"])
+            return self._report(request, "changed", await node_of(request).command("user_set", params))
 
     async def add_reset_link(self, request: Request) -> Response:
         answer = await node_of(request).command("user_reset_link", request.path_params)
@@ -79,7 +87,8 @@ class UserViews(Views):
         node_of(request).note(
             "info", f"{request.state.who.name} created a reset link for {request.path_params['name']}"
         )
-        return await self.show(request, reset=self._addresses.as_reached(request, answer))
+        page = await self.show(request, reset=self._addresses.as_reached(request, answer))
+        return as_result(page, f"/account/users/{request.path_params['name']}", reset="made")
 
     async def remove(self, request: Request) -> Response:
         params = {"name": request.path_params["name"], "keep_an_admin": True}
@@ -94,11 +103,22 @@ class UserViews(Views):
         )  # fmt: skip
 
 
+@concerning("again")
 def new_password(form: Form) -> str:
     """Return the password that was typed into both fields. Raises UsageError if the two differ."""
     if form.text("password") != form.text("again"):
         raise UsageError("the passwords do not match. Nothing was changed")
     return form.text("password")
+
+
+async def _question_new_folders(request: Request, folders: Sequence[str]) -> None:
+    """Raise UsageError if the page's form would create a folder without a tick, since its name may be mistyped."""
+    form, tree = request.state.form, node_of(request).tree
+    if not is_ticked(form, "ask") or is_ticked(form, "new_folders"):
+        return
+    for folder in folders[:FOLDERS_MAX]:  # the node refuses more
+        if not await tree.is_folder(await tree.resolve(folder.strip("/"))):
+            raise UsageError(f"there is no folder {folder!r}. Nothing was changed. Correct it, or tick the box below")
 
 
 async def _users(request: Request) -> list[Mapping[str, Any]]:
@@ -132,7 +152,8 @@ def _edits(form: Form) -> dict[str, Any]:
         set(_folders(form, each)) for each in ("read", "write", "was_read", "was_write")
     )
     if both := read & write:
-        raise UsageError(f"{min(both)} is in both lists. Nothing was changed")
+        with concerning("read"):
+            raise UsageError(f"{min(both)} is in both lists. Nothing was changed")
     edits: dict[str, Any] = {"read": sorted(read - was_read), "write": sorted(write - was_write)}
     edits["revoke"] = sorted((was_read | was_write) - read - write)
     is_admin = form.text("admin") == "yes"

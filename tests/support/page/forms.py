@@ -33,12 +33,15 @@ class _Reader(HTMLParser):
             self._select = None
 
 
-def forms_to(action, answer):
-    """Return the fields of each form that posts to `action`. A field with several values has a list."""
+def forms_to(action, answer, *, once=False):
+    """Return the fields of each form that posts to `action`. A field with several values has a list.
+
+    The field `once` is left out unless asked for, so that a result comes without a redirect.
+    """
     reader = _Reader()
     reader.feed(answer.text)
     return [
-        {name: values if len(values) > 1 else values[0] for name, values in fields.items()}
+        {name: values if len(values) > 1 else values[0] for name, values in fields.items() if once or name != "once"}
         for target, fields in reader.forms
         if target == action
     ]

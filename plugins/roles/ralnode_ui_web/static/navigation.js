@@ -20,6 +20,8 @@
   let visiting = null; // aborts the latest visit that changes nothing
   let refreshing = null;
   const sendingForms = new Set(); // a second click must not repeat a change that is under way
+  const newMark = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
+  let once = newMark(); // replaces the forms' own field, since they outlive a change here; a change without an answer may be sent again
   let visitCount = 0;
   let staysHere = false; // whether the change that is under way leaves the visitor in this folder
 
@@ -87,6 +89,7 @@
     main.ariaBusy = "true";
     try {
       const { answer, page, isFilesPage } = await load(url, body ? { method: "POST", body } : { signal: visiting.signal });
+      if (body) once = newMark();
       const dialogContent = page?.querySelector("main > article");
       const isSignIn = answer.redirected && !isOurs(new URL(answer.url));
       if (isFilesPage) {
@@ -127,10 +130,12 @@
     const fields = new URLSearchParams(new FormData(form));
     if (submitter?.name) fields.append(submitter.name, submitter.value); // FormData adds it only since Safari 16.4
     staysHere = "stays" in form.dataset || (dialog.contains(form) && staysHere);
+    fields.delete("once");
     if (method !== "post") {
       url.search = fields;
       return visit(url);
     }
+    fields.set("once", once);
     sendingForms.add(form);
     visit(url, { body: fields }).finally(() => sendingForms.delete(form));
   });

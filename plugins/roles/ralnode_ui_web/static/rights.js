@@ -76,7 +76,8 @@
 
   for (const list of Object.values(lists)) list.addEventListener("input", showChosen);
   picker.hidden = false;
-  document.getElementById("typed-rights").open = false;
+  const typed = document.getElementById("typed-rights");
+  typed.open = Boolean(typed.querySelector(".problem"));
   showChosen();
   open("");
 })();
