@@ -16,7 +16,7 @@ from ralnode.api.problems import DISK_FILLED, LIST_WITHHELD, WATCH_KINDS
 from ralnode.status.joining import NOT_JOINED, OTHER_POOL
 from ralnode.status.repair_outlook import DRAINED, OFFLINE
 from ralnode.status.room import ALMOST_FULL
-from ralnode.status.text import problem_remedy
+from ralnode.status.text import problem_remedy, without_findings
 from ralnode.util.phrases import counted, listed
 from ralnode.util.quantities import format_size
 from ralnode_ui_web.text_format import sentence
@@ -183,8 +183,8 @@ def _errors(status: ClusterStatus) -> Iterator[Repair]:
 
 def _may_error_last(status: ClusterStatus) -> bool:
     """Tell whether the status shows a fault of which this node may have logged an error, or is not known yet."""
-    do_planners_differ = any(each.kind == "planners differ" for each in status.findings)
-    if do_planners_differ or status.unreadable_count or status.health in (Health.UNAVAILABLE, Health.CHECKING):
+    remarks = without_findings(status, status.details)  # such as that the pool's planner is missing
+    if remarks or status.unreadable_count or status.health in (Health.UNAVAILABLE, Health.CHECKING):
         return True
     return any(node.warning or node.problem_warning or node.read_only_reason for node in status.nodes if node.is_me)
 

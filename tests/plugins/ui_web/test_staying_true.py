@@ -13,7 +13,6 @@ from waits import LIMIT_SECONDS
 
 from ralnode.api import EventLine, Health, Liveness, UnavailableError
 from ralnode.api.problems import READ_ONLY, Problem
-from ralnode.api.status import PoolFinding
 from ralnode_ui_web import status_views, survey
 from ralnode_ui_web.zones import clock
 
@@ -114,7 +113,7 @@ async def test_a_disk_above_its_capacity_shows_by_how_much(web):
     ({}, True),
     ({"health": Health.REPAIRING}, True),
     ({"events": (replace(ERROR, unix_ms=NOW_MS - 60_000),)}, False),
-    ({"findings": (PoolFinding("planners differ", "", ""),)}, False),
+    ({"details": "The pool's planner is missing on attic."}, False),
     ({"health": Health.CHECKING}, False),
     ({"health": Health.UNAVAILABLE, "entries": (entry(1, health=Health.UNAVAILABLE),)}, False),
     ({"nodes": (node("attic", warning="its clock is behind"), node("cellar"))}, False),
