@@ -227,6 +227,8 @@ class VersionLine:
     """Whether it differs from the previous version in its permissions and not in its content."""
     present_path: str = ""
     """The path that also opens this version because its folder has been renamed since; otherwise empty."""
+    user: str = ""
+    """The signed-in user who made this change; empty if that is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,6 +259,8 @@ class DeletedLine:
     """The time of its latest deletion."""
     kept_until_unix_ms: int
     """The time when it expires from the trash. For a folder, this is when the first of its files expires."""
+    user: str = ""
+    """The signed-in user who deleted all of it; empty if that is unknown."""
 
 
 @dataclass(frozen=True, slots=True)

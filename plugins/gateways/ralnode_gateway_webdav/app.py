@@ -28,12 +28,13 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
-from ralnode.api.access import Grant
+from ralnode.api.access import Grant, User
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.api.httprange import UnsatisfiableError
 from ralnode.internal.entrances.catching_up import wait_until_caught_up
 from ralnode.internal.entrances.reverse_proxy import is_proxied, prefix_of
 from ralnode.serving.http_refusals import log_refusal, note_identity
+from ralnode.util.acting_user import act_as
 from ralnode.util.sockets import unmapped
 from ralnode_gateway_webdav.call import Call, path_of
 from ralnode_gateway_webdav.credentials import Credentials, identity_of
@@ -103,6 +104,7 @@ class WebdavApp:
                 challenge = {"www-authenticate": 'Basic realm="ralnode", charset="UTF-8"'}
                 return PlainTextResponse("The password is missing or wrong.\n", 401, challenge)
             note_identity(identity_of(client))
+            act_as(client.name if isinstance(client, User) else "")  # a key may be in anybody's hands
             if method not in self._methods:
                 return PlainTextResponse("There is no such method.\n", 405, {"allow": self._allow})
             target = scope["raw_path"].decode("latin-1")

@@ -127,8 +127,9 @@ class Files(Views):
         if type_of(path) == TEXT:
             with suppress(UnavailableError):  # the rest of the page is of use without it
                 text = await read_text(await node.open(path))
+        versions = (await node.tree.history(path)).versions
         return self._tab(
-            request, "file.html", query, file=found, earlier=_earlier_versions((await node.tree.history(path)).versions), text=text,
+            request, "file.html", query, file=found, versions=versions, earlier=_earlier_versions(versions), text=text,
             neighbours=neighbours, type=type_of(path), target=row.target if row else "",
             changed_ms=row.changed_unix_ms if row else found.changed_unix_ms,
             **(_placement(node.status(), found) if request.state.who.sees_pool else {}),

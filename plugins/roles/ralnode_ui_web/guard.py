@@ -28,6 +28,7 @@ from ralnode.api.access import Right
 from ralnode.internal.entrances.catching_up import wait_until_caught_up
 from ralnode.internal.entrances.http_caching import NO_CACHE
 from ralnode.serving.http_refusals import note_identity, note_target
+from ralnode.util.acting_user import act_as
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX
 from ralnode_ui_web.confined_node import ConfinedNode
 from ralnode_ui_web.hosts import Hosts
@@ -231,6 +232,7 @@ class Guard:
             who = Visitor(f"a visitor at {who.address}", who.address)
         request.state.who = connection.who = who
         note_identity(who.identity)
+        act_as("" if who.by_token else who.user_name)
         request.state.node = self._node_for(who, request)
         if method not in _SAFE and not (who.by_token or is_link) and (text := self._cross_site_reason(request)):
             return ErrorReply(403, f"{text} Nothing was changed.")

@@ -128,7 +128,7 @@ def log(answer: LogAnswer) -> RenderableType:
         what = "permissions" if line.is_mode_change else line.what
         other = f" ({'now' if is_gone else 'was'} {clean(line.other)})" if line.other else ""
         rows.add_row(
-            format_time(_changed_ms(line), "seconds"), what + ", held" * line.is_held, clean(line.path) + other,
+            format_time(_changed_ms(line), "seconds"), what + _by(line.user) + ", held" * line.is_held, clean(line.path) + other,
             format_size(line.size_bytes), clean(line.machine),
         )  # fmt: skip
     name, then = argument(answer.path), _time_to_restore(answer).replace(" ", "T")
@@ -148,6 +148,10 @@ def log(answer: LogAnswer) -> RenderableType:
     if any(line.is_held for line in shown):
         hint += "\nA held version stays, however old, until a later one has its copies."
     return Group(rows, Text(), Text(hint, style="dim"))
+
+
+def _by(user: str) -> str:
+    return f" by {clean(user)}" if user else ""
 
 
 def _changed_ms(line: VersionLine) -> int:
@@ -181,7 +185,7 @@ def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
         left = format_duration(max(0, line.kept_until_unix_ms - now_ms) / 1000)
         rows.add_row(
             clean(line.path) + ("/" if line.is_folder else ""), f"{line.file_count:,}" if line.is_folder else "",
-            format_size(line.size_bytes), format_time(line.deleted_unix_ms), left,
+            format_size(line.size_bytes), format_time(line.deleted_unix_ms) + _by(line.user), left,
         )  # fmt: skip
     folder = f" {argument(answer.path)}" if answer.path else ""
     size = format_size(answer.folder_bytes)

@@ -90,9 +90,8 @@ class History:
             policies, lines = Policies(txn.table), []
             for each in txn.deleted(folder, limit, words):
                 until_ms = _kept_until(policies, each.path, each.deleted_ms, each.until_ms)
-                lines.append(
-                    DeletedLine(each.path, each.is_folder, each.file_count, each.size_bytes, each.deleted_ms, until_ms)
-                )
+                sizes = each.file_count, each.size_bytes
+                lines.append(DeletedLine(each.path, each.is_folder, *sizes, each.deleted_ms, until_ms, each.user))
             if words:  # the totals would cost more than the search
                 return TrashAnswer(folder, tuple(lines), 0)
             size_bytes = txn.trash_bytes()
@@ -356,4 +355,5 @@ def _version(table: Table, version: Version, policies: Policies) -> VersionLine:
         is_held=row.is_held,
         is_mode_change=version.is_mode_change,
         present_path=present if has_followed else "",
+        user=version.user,
     )

@@ -31,9 +31,11 @@ from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, distinct
 from ralnode.engine.events import Listed
 from ralnode.engine.pool_view import PoolView
+from ralnode.namespace.model.authors import sign
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.acting_user import acting_user
 
 T = TypeVar("T")
 Dags: TypeAlias = Sequence[tuple[Root, Dag]]
@@ -114,7 +116,7 @@ class Committer:
                 )
             # The rows come last, so that no crash leaves a file without its blocks. They are written inside `keeping`,
             # because until then the engine knows no use for the blocks and could free them.
-            result = await self._namespace_db.change(change, blocks)
+            result = await self._namespace_db.change(sign(change, acting_user()), blocks)
         blocks.clear()  # the namespace's thread keeps a reference to its last job until the next one
         return result
 

@@ -31,9 +31,11 @@ from ralnode.files.push.targets import Placement
 from ralnode.files.write.admission import Admission
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.room_account import Claim
+from ralnode.namespace.model.authors import sign
 from ralnode.namespace.model.rows import split
 from ralnode.namespace.service.database import NamespaceDb, resolve_all
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.util.acting_user import acting_user
 
 T = TypeVar("T")
 _GROUP_FILES_MAX: Final = 64
@@ -104,7 +106,7 @@ class GroupCommit:
         A fault of the disk fails the whole group.
         """
         done: asyncio.Future[Committed[T]] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_File(path, block, name, done))
+        self._waiting.append(_File(path, block, sign(name, acting_user(), is_shared=True), done))
         if len(self._waiting) >= self._wanted_count:
             self._enough.set()
         return done

@@ -21,7 +21,7 @@ from typing import Final
 from ralnode.encoding import dagcbor
 from ralnode.namespace.model import folders
 from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.rows import AMENDMENT, NEVER, Content, Dot, Kind, Row, decode_facts, encode_facts
+from ralnode.namespace.model.rows import AMENDMENT, AUTHOR, NEVER, Content, Dot, Kind, Row, decode_facts, encode_facts
 from ralnode.namespace.model.table import SUBTREE, Table
 
 _ENCODED_NAME: Final = AMENDMENT.encode()
@@ -43,7 +43,7 @@ def origins_for(table: Table, path: str, content: Content, facts: bytes, replace
 
 def marked(facts: bytes, kind: Kind, own: Dot, origins: set[Dot]) -> bytes:
     """Return the facts with the mark for the row `own`. If the mark does not fit, that row counts as an edit."""
-    words = [_short(own), *(f"{b64encode(writer).decode()}-{number}" for writer, number in sorted(origins))]
+    words = [short_dot(own), *(f"{b64encode(writer).decode()}-{number}" for writer, number in sorted(origins))]
     given = decode_facts(facts)
     with suppress(ValueError):
         meta = {**given.meta, AMENDMENT: " ".join(words)}
@@ -57,15 +57,18 @@ def origins_of(row: Row) -> set[Dot]:
         with suppress(LookupError, ValueError):
             own, *words = dict(dagcbor.decode(row.facts)[5])[AMENDMENT].split()
             origins = {Dot(b64decode(writer), int(number)) for writer, number in (word.split("-") for word in words)}
-            if own == _short(row.id) and all(0 < origin.number < NEVER for origin in origins):
+            if own == short_dot(row.id) and all(0 < origin.number < NEVER for origin in origins):
                 return origins
     return set()
 
 
 def has_facts(row: Row, facts: bytes) -> bool:
-    """Tell whether a row has these facts, apart from the mark."""
-    return row.facts == facts or (_ENCODED_NAME in row.facts + facts and decode_facts(row.facts) == decode_facts(facts))
+    """Tell whether a row has these facts, apart from the mark and the user's name."""
+    both = row.facts + facts
+    may_be_equal = _ENCODED_NAME in both or AUTHOR.encode() in both
+    return row.facts == facts or (may_be_equal and decode_facts(row.facts) == decode_facts(facts))
 
 
-def _short(dot: Dot) -> str:
+def short_dot(dot: Dot) -> str:
+    """Return the text by which a pair names its own row."""
     return f"{b64encode(dot.writer[-9:]).decode()}-{dot.number}"

@@ -14,7 +14,7 @@ from typing import Final
 
 from ralnode.api import NO_FACTS, Facts, UsageError
 from ralnode.namespace.model.mount_marks import MARK as MOUNT_VERSION
-from ralnode.namespace.model.rows import AMENDMENT, LARGE, Content, Kind, Row, decode_facts, encode_facts
+from ralnode.namespace.model.rows import AMENDMENT, AUTHOR, LARGE, Content, Kind, Row, decode_facts, encode_facts
 
 
 class Write(IntEnum):
@@ -73,6 +73,7 @@ SURVIVAL: Final = {
     HOLE_BYTES:       (DROP,      NEW,  NEW,    NEW,     KEEP),
     MOUNT_VERSION:    (DROP,      DROP, DROP,   DROP,    DROP),  # a mount sets it on its own rows
     AMENDMENT:        (DROP,      DROP, DROP,   DROP,    DROP),  # `WriteBatch.put` sets it; see amendments.py
+    AUTHOR:           (DROP,      DROP, DROP,   DROP,    DROP),  # `RowWriter` sets it; see authors.py
     "=":              (NEW,       NEW,  NEW,    NEW,     NEW),   # S3's headers, tags, checksums and parts
     "folder":         (NEW,       NEW,  NEW,    NEW,     NEW),   # see folders.py
     "+":              (NEW,       NEW,  NEW,    NEW,     NEW),   # the metadata of a marked folder

@@ -53,6 +53,8 @@ LARGE_FACTS_BYTES_MAX: Final = 18 * 1024
 ORIGIN_BYTES_MAX: Final = 8192
 AMENDMENT: Final = "amendment of"
 """The name of the pair that amendments.py adds to facts. It describes one row, so `decode_facts` leaves it out."""
+AUTHOR: Final = "written by"
+"""The name of the pair that authors.py adds to facts. `decode_facts` leaves it out too."""
 
 
 class Kind(IntEnum):
@@ -175,7 +177,7 @@ def _facts_of(values: list[Any]) -> Facts:
         {
             _plain(name, "a name"): _plain(value, "a value")
             for name, value in (fields.array(pair, "a pair", 2) for pair in fields.array(meta, "the pairs"))
-            if name != AMENDMENT or type(value) is not str  # every release refuses a value that is no text
+            if name not in (AMENDMENT, AUTHOR) or type(value) is not str  # a value that is no text is refused
         },
         mode & 0o777 if type(mode) is int else None,  # a stored row may have any value here
     )

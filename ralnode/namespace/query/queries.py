@@ -16,6 +16,7 @@ from itertools import islice
 from operator import itemgetter
 from typing import TypeVar
 
+from ralnode.namespace.model.authors import ended_by, written_by
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
 from ralnode.namespace.model.folders import IMPLIED, is_implied
 from ralnode.namespace.model.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, shown, split
@@ -58,6 +59,7 @@ class Version:
     machine: str
     other: str = ""
     is_mode_change: bool = False
+    user: str = ""
 
 
 class ReadTransaction:
@@ -297,7 +299,7 @@ class ReadTransaction:
         return [row for row in self.table.rows(where, entry=entry) if row.ended == NEVER and row.content.root]
 
     def _with_author_and_rename(self, version: Version, links: LinkMoves) -> Version:
-        """Return the event with its author's machine, and as a rename if it was one. This reads all rows with the same
+        """Return the event with its machine and user, and as a rename if it was one. This reads all rows with the same
         content.
         """
         row, what = version.row, version.what
@@ -307,7 +309,8 @@ class ReadTransaction:
         elif what == "added":
             other = links.moved_from(row) if is_link else self._moved("r.ended = :time", row, row.born)
         machine = "" if what == "deleted" else self.table.machine_of(row.id.writer)
-        return Version(row, "renamed" if other else what, machine, other, version.is_mode_change)
+        user = ended_by(self.table, row) if what == "deleted" else written_by(self.table, row)
+        return Version(row, "renamed" if other else what, machine, other, version.is_mode_change, user)
 
     def _moved(self, condition: str, row: Row, time: int) -> str:
         """Return the path from or to which a row was moved in the change at `time`, or ""."""

@@ -6,12 +6,13 @@ deleted_files.py finds the files. No `Row` is built for each, since there may be
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from heapq import nlargest
 from typing import Final
 
+from ralnode.namespace.model.authors import ended_by
 from ralnode.namespace.model.folders import is_vacant
 from ralnode.namespace.model.rows import NEVER, folders_above, split
 from ralnode.namespace.model.table import Table, within
@@ -35,6 +36,7 @@ class Deleted:
     size_bytes: int
     deleted_ms: int
     until_ms: int
+    user: str = ""
 
 
 @dataclass(slots=True)
@@ -60,20 +62,25 @@ def list_deleted(table: Table, folder: str, limit: int, words: str = "") -> list
     """
     pattern = Pattern(words) if words.strip() else None
     listed_folders = lru_cache(maxsize=1024)(partial(_listed_folders, table, folder, pattern=pattern))
-    items: list[tuple[Deleted, tuple[int, int]]] = []
+    items: list[tuple[Deleted, Sequence[DeletedFile | _Totals]]] = []
     totals_by_folder: dict[str, dict[tuple[str, int], _Totals]] = {}
     for file in _files_below(table, folder, pattern):
         parent, name = split(file.path)
         folders = listed_folders(parent)
         if pattern.matches(name) if pattern else not folders:
-            items.append((Deleted(file.path, False, 1, file.size_bytes, file.deleted_ms, file.until_ms), file.key))
+            items.append((Deleted(file.path, False, 1, file.size_bytes, file.deleted_ms, file.until_ms), [file]))
         for listed in folders:
             _count(totals_by_folder.setdefault(listed, {}), file)
     items += [_latest_deletion(table, path, totals.values()) for path, totals in totals_by_folder.items()]
     newest = nlargest(limit, items, key=lambda item: item[0].deleted_ms)
-    for _, key in newest:
-        table.by_key(key)  # this raises DamagedError if the path comes from a damaged row
-    return [item for item, _ in newest]
+    return [_with_user(table, item, removals) for item, removals in newest]
+
+
+def _with_user(table: Table, item: Deleted, removals: Sequence[DeletedFile | _Totals]) -> Deleted:
+    """Add the user to an item, if one user has made all its removals. Raises DamagedError for a damaged row."""
+    users = (ended_by(table, table.by_key(each.key)) for each in removals)
+    first = next(users)
+    return replace(item, user=first) if first and all(user == first for user in users) else item
 
 
 def _files_below(table: Table, folder: str, pattern: Pattern | None) -> Iterator[DeletedFile]:
@@ -113,8 +120,8 @@ def _listed_folders(table: Table, top: str, parent: str, pattern: Pattern | None
     return listed
 
 
-def _latest_deletion(table: Table, folder: str, all_totals: Iterable[_Totals]) -> tuple[Deleted, tuple[int, int]]:
-    """Describe a deleted folder by its latest deletion, and return the key of one of its rows too."""
+def _latest_deletion(table: Table, folder: str, all_totals: Iterable[_Totals]) -> tuple[Deleted, list[_Totals]]:
+    """Describe a deleted folder by its latest deletion, and return that deletion's removals too."""
     removals = next(group_deletions(table, all_totals))
     item = Deleted(
         folder,
@@ -124,7 +131,7 @@ def _latest_deletion(table: Table, folder: str, all_totals: Iterable[_Totals]) -
         deleted_ms=removals[0].deleted_ms,
         until_ms=min(each.until_ms for each in removals),
     )
-    return item, removals[0].key
+    return item, removals
 
 
 def followed_trash_bytes(table: Table, folder: str) -> int:

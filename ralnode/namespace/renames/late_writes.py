@@ -7,6 +7,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from ralnode.api import RalnodeError, Root
+from ralnode.namespace.model.amendments import has_facts
 from ralnode.namespace.model.conflicts import resolve
 from ralnode.namespace.model.encodings import CONFLICT_COPY, HIDDEN_ROW, until_offset_ms
 from ralnode.namespace.model.mount_marks import is_unfinished
@@ -111,7 +112,9 @@ def _has_rival(table: Table, row: Row, paths: Sequence[str], was_known: Callable
         return row.is_conflict_copy or any(map(table.has_rows_at, paths))
     # A move keeps a file's facts, while a mount gives new ones even to equal content.
     known = (each for each in table.ever_at(row.path) if was_known(each.id))
-    is_only_moved = any(each.facts == there.facts and each.content.root in (b"", there.content.root) for each in known)
+    is_only_moved = any(
+        has_facts(each, there.facts) and each.content.root in (b"", there.content.root) for each in known
+    )
     return not is_only_moved and there.content != row.content
 
 

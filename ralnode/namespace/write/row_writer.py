@@ -14,11 +14,12 @@ from typing import Any
 from ralnode.api import Root
 from ralnode.engine.cluster.trusted_time import Ages
 from ralnode.namespace.integrity.checksums import COMPUTED, ROW_FIELDS, row_checksum
+from ralnode.namespace.model.authors import with_user
 from ralnode.namespace.model.encodings import HIDDEN, HIDE_MARKER_ROW, HOLD_OFFSET
 from ralnode.namespace.model.hide_markers import MARKED_ROW_EXISTS
 from ralnode.namespace.model.name_sizes import name_bytes
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import NEVER, Content, Dot, Row, Writer, entry_of, split
+from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, Row, Writer, entry_of, split
 from ralnode.namespace.model.table import BELOW, Table
 from ralnode.util.folders import is_within
 
@@ -71,6 +72,8 @@ class RowWriter:
         """A hook that is called between the parts of a large change. It may move `touched.roots` out of memory."""
         clock, self.expired = table.values("clock", "expired")
         self.clock: int = max(clock + 1, now_ms)
+        self.user = ""
+        """The signed-in user whom new rows of files name; see model/authors.py."""
         self._writer, self._me = me, table.local_id_of(me)
         (self._before,) = table.db.execute("SELECT seen FROM writers WHERE id = ?", (self._me,)).fetchone()
         self._number = self._before
@@ -159,6 +162,8 @@ class RowWriter:
     ) -> tuple[Any, ...]:
         """Return the values for `_INSERT`, and account for the row."""
         parent, name = split(path)
+        if self.user and shown and content.kind is Kind.FILE and not path.startswith(HIDDEN):
+            facts = with_user(facts, Dot(self._writer, row[1]), self.user)
         values: tuple[Any, ...] = (
             row[1], parent, name, int(content.kind), content.root, content.size_bytes, content.dag_bytes,
             content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times,
