@@ -14,11 +14,11 @@ from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, M
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final, TypeAlias
-from unicodedata import normalize
 
 from ralnode.api.errors import UsageError
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
+from ralnode.util.accents import strip_accents
 
 FolderSizes: TypeAlias = Callable[[Sequence[str], int | None], Awaitable[Mapping[str, FolderSize]]]
 """The type of `PoolTree.folder_sizes`."""
@@ -34,7 +34,6 @@ _KINDS: Final = ("", "file", "directory", "symlink")
 _TRAILER: Final = struct.Struct("<IIBQqI")
 """The end of a record: where its name starts and ends, then the kind, size, time and count of unreadable files."""
 _NUMBER: Final = re.compile(r"0*([0-9]{1,100})")
-_ACCENTS: Final = re.compile("[\u0300-\u036f]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,8 +106,7 @@ async def with_totals(
 
 def natural_sort_key(name: str) -> str:
     """Return a sort key that ignores case and accents, and puts `photo 9` before `photo 10`."""
-    plain = name if name.isascii() else _ACCENTS.sub("", normalize("NFD", name))
-    return _NUMBER.sub(lambda number: f"\x01{chr(len(number[1]))}{number[1]}", plain.casefold())
+    return _NUMBER.sub(lambda number: f"\x01{chr(len(number[1]))}{number[1]}", strip_accents(name).casefold())
 
 
 def is_macos_metadata(path: str) -> bool:

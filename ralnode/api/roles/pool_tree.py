@@ -38,7 +38,7 @@ class PoolTree(VersionedTree, Protocol):
         ...
 
     async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
-        """Find names at any depth that contain all the words or match them as a shell pattern, in any case.
+        """Find names at any depth that contain all the words or match them as a shell pattern, ignoring case and accents.
 
         Paths are relative to the folder. Unless `next` is empty there may be more: give it as `start`.
         """

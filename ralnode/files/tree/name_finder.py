@@ -159,7 +159,8 @@ def _trash_bytes(txn: ReadTransaction, path: str) -> int:
 
 def find_page(view: View, top: DirEntry, time_ms: int | None, walk: Walk, search: Search, limit: int) -> FoundPage:
     """Take one step of a search at and below `top`."""
-    pattern, unopened = Pattern(search.pattern), list[str]()
+    pattern = Pattern(search.pattern, keeps_accents=True)  # scripts remove what `find` prints, so *ö* must not be *o*
+    unopened: list[str] = []
 
     def note_unopened(name_range: NameRange) -> None:
         rows = view.folder_rows(name_range)

@@ -1,6 +1,8 @@
 """Everyday use of a listing without scripts: where a member starts, the search, the orders, the pages, and text."""
 
 import re
+import time
+from urllib.parse import quote
 
 import pytest
 from page.nodes import href, page_of, put
@@ -8,6 +10,8 @@ from pools.home_nodes import Home
 from pools.household import household
 
 from ralnode.api import Facts
+from ralnode.api.finding import Search
+from ralnode_ui_web.text_format import version
 
 pytestmark = pytest.mark.slow
 
@@ -43,3 +47,25 @@ async def test_a_member_starts_in_their_folder_and_reaches_the_others(house):
         assert (await member.get("/")).headers["location"] == start
     top = await member.get(href(await member.get(start), "All files"))
     assert names(await member.get(href(top, "family"))) == ["news.txt"]
+
+
+async def test_every_search_of_the_page_ignores_accents_and_case(house):
+    wanted = {"muller": ["Müller 1", "Mu\u0308ller 2"], "strasse": ["Straße"], "lodz*": ["Łódź"], "CAFÉ": ["cafe"]}
+    for found in wanted.values():
+        for name in found:
+            await house.put(f"home/ann/{name}")
+    await house.add_user("ann", write=["home/ann"])
+    admin, ann = await page_of(house.node), await house.sign_in("ann")
+    then = version("", int(time.time() * 1000) + 5000)[1:]
+
+    async def check(client, place):
+        for words, found in wanted.items():
+            shown = names(await client.get(f"{place}q={quote(words)}"))
+            assert sorted(name.rpartition("/")[2] for name in shown) == sorted(found), place
+
+    await check(admin, "/files?")
+    await check(admin, f"/files/home?at={then}&")
+    await check(ann, "/files?")
+    assert not (await house.node.tree.find("home", Search("muller"))).entries, "scripts pipe `find` into `rm`"
+    await ann.post("/files/home/ann", {"do": "delete", "all": "5"})
+    await check(ann, "/trash/home/ann?")
