@@ -10,6 +10,7 @@ import asyncio
 import heapq
 import re
 import struct
+from bisect import bisect_left
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
@@ -53,6 +54,16 @@ class SortedListing:
         kind, detail = _KINDS[number], _decode(record[end + 1 : -_TRAILER.size])
         cid, target = (detail, "") if kind == "directory" else ("", detail)
         return ListingLine(_decode(record[start:end]), cid, size_bytes, kind, target, mtime_ms, unreadable_count)
+
+    def reversed(self, order: str) -> SortedListing:
+        """Return this listing from its end. `order` is the one that sorted it: by name, the folders stay first."""
+        folder_count = self.count_folders() if order == "name" else 0
+        folders, others = self._records[:folder_count], self._records[folder_count:]
+        return replace(self, _records=[*folders[::-1], *others[::-1]])
+
+    def count_folders(self) -> int:
+        """Return the number of folders in a listing that is sorted by name."""
+        return bisect_left(range(len(self)), True, key=lambda position: self[position].kind != "directory")
 
     async def names(self) -> AsyncIterator[tuple[int, str]]:
         """Yield the position and name of each entry, and let the event loop run in between."""

@@ -81,7 +81,7 @@ class Row:
 
     @property
     def token(self) -> str:
-        """The value of the row's checkbox."""
+        """The value of the row's checkbox, and the id of the row."""
         return name_hash(self.name)
 
 
@@ -91,7 +91,11 @@ class Query:
     `of` limits or replaces with defaults.
     """
 
-    ORDER_NAMES: ClassVar = {"name": "By name", "new": "Latest first", "size": "Largest first"}
+    ORDER_NAMES: ClassVar = {
+        "name": "By name", "new": "Latest first", "size": "Largest first",
+        "-name": "Z to A", "-new": "Oldest first", "-size": "Smallest first",
+    }  # fmt: skip
+    """The labels of the orders. A minus reverses one of the node's orders."""
 
     path: str = ""
     text: str = ""
@@ -124,6 +128,19 @@ class Query:
         given = {"q": self.text, "order": "" if self.order == "name" else self.order, "at": self.at}
         return {name: value for name, value in given.items() if value}
 
+    @property
+    def place_fields(self) -> dict[str, str]:
+        """The parameters with which a form returns to this page of the listing."""
+        return self.fields if self.page == 1 else {**self.fields, "page": str(self.page)}
+
+    @property
+    def sorted_by(self) -> str:
+        """The order in which the node sorts this listing. `arrange` then gives it its direction."""
+        return self.order.removeprefix("-")
+
+    def arrange(self, listing: SortedListing) -> SortedListing:
+        return listing if self.order == self.sorted_by else listing.reversed(self.sorted_by)
+
     def reference(self, path: str) -> str:
         """Return the text with which the node opens a path at the time of this query."""
         return path if self.time_ms is None else version(path, self.time_ms)
@@ -136,7 +153,11 @@ class Query:
     def href(self, **changes: Any) -> str:
         """Return the URL of this query with some fields changed."""
         query = replace(self, **changes)
-        return self.url(query.path, **query.fields, **({"page": query.page} if query.page != 1 else {}))
+        return self.url(query.path, **query.place_fields)
+
+    def href_at(self, name: str) -> str:
+        """Return the URL of this page, scrolled to the row with this name. Without a name, it opens at its top."""
+        return f"{self.href()}#{name_hash(name)}" if name else self.href()
 
     def elsewhere(self, path: str) -> str:
         """Return the URL of another path, at the same time and in the same order."""
@@ -179,6 +200,7 @@ class Page:
     """The positions of the rows in the whole listing."""
     count: int
     """The number of rows on all pages together."""
+    page_count: int
     is_truncated: bool
     """Whether a search has more matches than the listing holds."""
 
@@ -195,6 +217,10 @@ class Page:
 class Neighbours:
     """A file's own row in a listing, and the URLs of the files before and after it. Each may be missing."""
 
+    listed_in: Query = Query()
+    """The page of the listing that has the file."""
+    name_above: str = ""
+    """The name in the row above, to which the visitor returns when the file has gone."""
     row: Row | None = None
     before: str = ""
     after: str = ""
@@ -203,13 +229,14 @@ class Neighbours:
 def page_of(listing: SortedListing, query: Query, page_size: int, count: int | None = None) -> Page:
     """Return the page that the query asks for, or the nearest that exists. `count` takes only the first entries."""
     count = len(listing) if count is None else count
-    page = min(max(1, query.page), max(1, -(-count // page_size)))
+    page_count = max(1, -(-count // page_size))
+    page = min(max(1, query.page), page_count)
     positions = range(count)[(page - 1) * page_size : page * page_size]
     rows = [row_of(query.path, listing[position]) for position in positions]
-    return Page(replace(query, page=page), rows, positions, count, listing.is_truncated)
+    return Page(replace(query, page=page), rows, positions, count, page_count, listing.is_truncated)
 
 
-async def neighbours_of(listing: SortedListing, query: Query, path: str) -> Neighbours:
+async def neighbours_of(listing: SortedListing, query: Query, path: str, page_size: int) -> Neighbours:
     """Find a file in the listing of a query. Folders and symbolic links do not count as its neighbours."""
 
     async def first_file(positions: range) -> str:
@@ -221,11 +248,14 @@ async def neighbours_of(listing: SortedListing, query: Query, path: str) -> Neig
         return ""
 
     wanted = path[len(query.path) :].lstrip("/")
+    name_above = ""
     async for at, name in listing.names():
         if name == wanted:
             before, after = await first_file(range(at - 1, -1, -1)), await first_file(range(at + 1, len(listing)))
-            return Neighbours(row_of(query.path, listing[at]), before, after)
-    return Neighbours()
+            listed_in = replace(query, page=at // page_size + 1)
+            return Neighbours(listed_in, name_above, row_of(query.path, listing[at]), before, after)
+        name_above = name
+    return Neighbours(query)
 
 
 def row_of(folder: str, line: ListingLine, top: EntryStatus | None = None) -> Row:

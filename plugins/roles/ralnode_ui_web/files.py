@@ -122,7 +122,7 @@ class Files(Views):
             around = Query(below, query.text, query.order)
         else:
             around = Query(path.rpartition("/")[0], order=query.order)
-        neighbours = await neighbours_of(await read_listing(request, around), around, path)
+        neighbours = await neighbours_of(await read_listing(request, around), around, path, self._files_shown)
         row, text = neighbours.row, ""
         if type_of(path) == TEXT:
             with suppress(UnavailableError):  # the rest of the page is of use without it

@@ -102,7 +102,7 @@ class LinkViews:
         if query.path:
             around = replace(query, path=query.path.rpartition("/")[0])
             listing = await self._listings.recent(await _open(request, query, around.path), around)
-            neighbours = await neighbours_of(listing, around, query.path)
+            neighbours = await neighbours_of(listing, around, query.path, self._files_shown)
         return await self._page(
             request, query, found, listed=None, neighbours=neighbours, size_bytes=found.size_bytes,
             type=type_of(found.name), text=await read_text(found),
@@ -154,11 +154,11 @@ class SharedListings:
 
     async def recent(self, folder: Reading, query: Query) -> SortedListing:
         """Return the entries of the folder that `query` has opened. A large listing may be up to a minute old."""
-        key = query.secret, query.path, query.order
+        key = query.secret, query.path, query.sorted_by
         if key in self._kept:
-            return self._kept[key]
-        listing = await self.current(folder, query.order)
+            return query.arrange(self._kept[key])
+        listing = await self.current(folder, query.sorted_by)
         if len(listing) >= KEPT_ENTRIES_MIN and len(self._kept) < _KEPT_LISTINGS_MAX:
             self._kept[key] = listing
             asyncio.get_running_loop().call_later(_KEPT_SECONDS, self._kept.pop, key, None)
-        return listing
+        return query.arrange(listing)

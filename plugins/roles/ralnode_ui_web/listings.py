@@ -5,7 +5,7 @@ Nothing is cached here. The node caches listings, and the visitor's rights are c
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -47,8 +47,8 @@ async def read_listing(request: Request, query: Query) -> SortedListing:
     """
     tree = node_of(request).tree
     if query.time_ms is not None or (request.state.who.may_read(query.path) and (query.path or query.text)):
-        return await tree.sorted_listing(query.path, query.order, query.text, query.time_ms)
-    tops = {} if query.order == "name" else _top_entries(request, query)
+        return query.arrange(await tree.sorted_listing(query.path, query.sorted_by, query.text, query.time_ms))
+    tops = {} if query.sorted_by == "name" else _top_entries(request, query)
 
     async def batches() -> AsyncIterator[Sequence[ListingLine]]:
         start = ""
@@ -58,11 +58,11 @@ async def read_listing(request: Request, query: Query) -> SortedListing:
             else:
                 page = await tree.browse(query.path, start, STEP_ENTRIES)
             lines = [_with_status(line, tops.get(line.path)) for line in page.entries]
-            yield await with_totals(tree.folder_sizes, query.path, lines) if query.order == "size" else lines
+            yield await with_totals(tree.folder_sizes, query.path, lines) if query.sorted_by == "size" else lines
             if not (start := page.next):
                 return
 
-    return await sort_lines(batches(), query.order, is_search=bool(query.text))
+    return query.arrange(await sort_lines(batches(), query.sorted_by, is_search=bool(query.text)))
 
 
 async def read_page(request: Request, query: Query, page_size: int) -> Page:
@@ -72,6 +72,16 @@ async def read_page(request: Request, query: Query, page_size: int) -> Page:
     lines = [_with_status(line, tops.get(line.path)) for line in (listing[at] for at in page.positions)]
     counted = await with_totals(node_of(request).tree.folder_sizes, query.path, lines, query.time_ms)
     return replace(page, rows=[row_of(query.path, line, tops.get(line.path)) for line in counted])
+
+
+async def find_name_above(request: Request, query: Query, names: Collection[str]) -> str:
+    """Return the name in the row above the first of these entries, or "". That row stays when they have gone."""
+    above = ""
+    async for _position, name in (await read_listing(request, query)).names():
+        if name in names:
+            return above
+        above = name
+    return ""
 
 
 async def read_shared(folder: Reading, order: str) -> SortedListing:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -27,7 +26,7 @@ from ralnode_ui_web.bulk_changes import Outcome, Transfer, delete_all
 from ralnode_ui_web.content import send_zip
 from ralnode_ui_web.damaged import INCOMPLETE, kept_part
 from ralnode_ui_web.filelist import Query, page_of
-from ralnode_ui_web.listings import locate_past, read_listing, read_query
+from ralnode_ui_web.listings import find_name_above, locate_past, read_listing, read_query
 from ralnode_ui_web.past_views import check_download, partial_past_of
 from ralnode_ui_web.replies import ForbiddenError, Replies, error_reply_of, form_route, go_to, node_of
 from ralnode_ui_web.selection import Selection
@@ -36,7 +35,7 @@ from ralnode_ui_web.text_format import address, sentence
 from ralnode_ui_web.undo import offer_undo, undo_deletion
 from ralnode_ui_web.zip_archive import Member
 
-_REPEATED_FIELDS: Final = ("do", "q", "order", "item", "pick", "all", "to", "name", "keep_both")
+_REPEATED_FIELDS: Final = ("do", "q", "order", "page", "item", "pick", "all", "to", "name", "keep_both")
 """The fields that a confirmation page posts again."""
 
 
@@ -86,15 +85,15 @@ class SelectionViews:
         names = [line.path for line in await _selected(request, source, selection, action)]
         destination = await node_of(request).tree.resolve(params.get("to", source.path).strip("/"))
         listing = await read_listing(request, Query(destination))
-        folder_count = bisect_left(range(len(listing)), True, key=lambda at: listing[at].kind != "directory")
-        fields = {"do": action, **source.fields, **selection.fields}
+        shown = Query.of(destination, {"page": params.get("to_page", "")})
+        fields = {"do": action, **source.place_fields, **selection.fields}
 
-        def href(path: str = destination, page: int = 1) -> str:
-            return f"{address('pick', source.path)}?{urlencode({**fields, 'to': path, 'page': page}, errors='replace')}"
+        def href(path: str) -> str:
+            return f"{address('pick', source.path)}?{urlencode({**fields, 'to': path}, errors='replace')}"
 
         return self._replies.page(
-            request, "pick.html", tab="files", source=source, fields={**fields, "ask": "yes"}, href=href, what=listed(names),
-            listed=page_of(listing, Query(destination, page=source.page), self._files_shown, folder_count),
+            request, "pick.html", tab="files", source=source, fields={**fields, "to": destination}, href=href, what=listed(names),
+            listed=page_of(listing, shown, self._files_shown, listing.count_folders()),
             selected={joined(source.path, name) for name in names},
         )  # fmt: skip
 
@@ -104,8 +103,9 @@ class SelectionViews:
         The page's own forms say `ask`, and get a confirmation page first if the change has side effects.
         """
         form, who, node = request.state.form, request.state.who, node_of(request)
-        query = await read_query(request, {name: form.text(name) for name in ("q", "order")})
+        query = await read_query(request, {name: form.text(name) for name in ("q", "order", "page")})
         asks = is_ticked(form, "ask") or request.query_params.get("ask") == "yes"
+        name_in_sight = ""  # a browser without scripts scrolls to this row
         match form.text("do"):
             case "folder" if name := form.text("name").strip().strip("/"):
                 await node.tree.make_folder(await node.tree.resolve(joined(query.path, name)))
@@ -116,14 +116,18 @@ class SelectionViews:
                 if asks and (effects := await preview_deletion(node, paths)).notes:
                     return self._confirm(request, query, f"Delete {listed(names)}?", effects)
                 await accept_originals(node, form.texts(ORIGINALS_FIELD), paths)
+                name_in_sight = await find_name_above(request, query, set(names)) if asks else ""
                 outcome = await delete_all(node.tree, query.path, names)
             case "undo":
+                deletion = who.session.deletion if who.session else None
                 outcome = await undo_deletion(node.tree, who, form.text("deletion"))
+                name_in_sight = next(iter(deletion.removed_ms)).removeprefix(f"{query.path}/") if deletion else ""
             case "move" | "copy":
                 transfer = await _transfer(request, query)
                 if asks and not transfer.is_copy and (effects := await transfer.preview(node)).notes:
                     title = f"Move {listed(transfer.names)} to {transfer.destination or 'the top'}?"
                     return self._confirm(request, query, title, effects)
+                name_in_sight = await find_name_above(request, query, set(transfer.names)) if asks else ""
                 outcome = await transfer.perform(node)
             case _:
                 raise UsageError("tick some files first, and give a name to a new folder. Nothing was changed")
@@ -134,7 +138,7 @@ class SelectionViews:
                 request, replace(error_reply_of(outcome.error), text=outcome.text, links=links)
             )
         who.flash(sentence(outcome.text), offer_undo(who, outcome.removals))
-        return go_to(query.href())
+        return go_to(query.href_at(name_in_sight))
 
     async def _refused(self, request: Request, error: RalnodeError) -> Response:
         form = request.state.form

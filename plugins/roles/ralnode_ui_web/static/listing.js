@@ -91,6 +91,18 @@
   document.addEventListener("toggle", ({ target }) => {
     if (target.open && target.matches(".toolbar details")) target.querySelector(":scope > form input:not([type=hidden])")?.focus();
   }, { capture: true });
+
+  // "Replace" stays ticked through other orders, pages and searches, until the visitor leaves the folder.
+  const replaceBox = () => document.querySelector("#add [name=replace]");
+  let replacesIn = null;
+  document.addEventListener("change", ({ target }) => {
+    if (target === replaceBox()) replacesIn = target.checked ? location.pathname : null;
+  });
+  document.addEventListener("viewchange", () => {
+    if (location.pathname !== replacesIn) replacesIn = null;
+    else if (replaceBox()) replaceBox().checked = true;
+  });
+
   window.addEventListener("pageshow", showCount); // going back restores the ticks
   document.addEventListener("listchange", showCount);
   document.addEventListener("viewchange", () => { anchor = ""; });

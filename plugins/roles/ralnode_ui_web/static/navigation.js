@@ -66,8 +66,8 @@
     showDialog(Object.assign(document.createElement("p"), { className: "problem card", textContent: text }));
   };
 
-  const arrive = (page, url, isReturn) => {
-    const isSamePlace = url === shownUrl;
+  const arrive = (page, url, isReturn, isChange) => {
+    const isSamePlace = url === shownUrl || (isChange && new URL(url).pathname === new URL(shownUrl).pathname);
     if (isSamePlace || isReturn || history.state?.isViewer) history.replaceState(isReturn ? history.state : null, "", url);
     else {
       history.replaceState({ scrollY }, "");
@@ -95,7 +95,7 @@
       if (isFilesPage) {
         const isLate = number !== visitCount;
         if (!isLate) dialog.close();
-        if (!(body && (staysHere || isLate))) return arrive(page, answer.url, isReturn);
+        if (!(body && (staysHere || isLate))) return arrive(page, answer.url, isReturn, Boolean(body));
         showReports(page);
         await refresh(!isLate);
       } else if (dialogContent && !isSignIn) showDialog(dialogContent);
