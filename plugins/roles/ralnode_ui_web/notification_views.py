@@ -48,7 +48,8 @@ class NotificationViews(Views):
     async def add(self, request: Request) -> Response:
         form: Form = request.state.form
         params = {"url": _url_of(form), "heartbeat": form.text("heartbeat") == "yes", "name": form.text("name").strip()}
-        return _report(request, "added", await node_of(request).command("notify_add", params))
+        with concerning("url"):
+            return _report(request, "added", await node_of(request).command("notify_add", params))
 
     async def test(self, request: Request) -> Response:
         target_id = request.state.form.text("id")

@@ -38,7 +38,7 @@ _ATTRIBUTE: Final = re.compile(r'\s([\w-]+)(?:="([^"]*)")?')
 
 _PROBLEM: Final = re.compile(r'<p class="problem" role="alert">(.*?)</p>', re.DOTALL)
 _CONTROL: Final = re.compile(r"<(?:input|select|textarea)\b[^>]*>")
-_ROW_END: Final = re.compile(r"</(?:div|p|fieldset)>|(?=</form>)")
+_ROW_END: Final = re.compile(r"</p>|(?=</(?:div|fieldset|form)>)")
 """The end of the element that holds a control with its label, or else of the form."""
 
 ONCE_FIELD: Final = "once"
