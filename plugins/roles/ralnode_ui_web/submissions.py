@@ -8,7 +8,6 @@ once. Later visits reach the route, which does not know the secret.
 """
 
 import asyncio
-from collections import OrderedDict
 from functools import partial
 from urllib.parse import unquote
 
@@ -16,6 +15,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from ralnode.util.bounded import drop_oldest
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import ANSWER_SECONDS, SUBMISSIONS_MAX
 from ralnode_ui_web.refill import ONCE_FIELD
@@ -77,7 +77,7 @@ class Submissions:
     def __init__(self, app: ASGIApp, replies: Replies) -> None:
         self._app = app
         self._replies = replies
-        self._known: OrderedDict[str, _Submission] = OrderedDict()
+        self._known: dict[str, _Submission] = {}
 
     def repetition(self, request: Request) -> ASGIApp | None:
         """Return what answers a form that was sent before, or None for any other request.
@@ -99,8 +99,7 @@ class Submissions:
             session.form_mark = hashing.new_secret()
         submission = _Submission(session)
         self._known[key] = submission
-        if len(self._known) > SUBMISSIONS_MAX:
-            self._known.popitem(last=False)
+        drop_oldest(self._known, SUBMISSIONS_MAX)
         try:
             await self._app(scope, receive, submission.record)
         finally:  # Starlette answers an internal error, and then raises it again
@@ -131,7 +130,7 @@ def _key_of(request: Request) -> str:
 
 def _take_result(request: Request) -> Response | None:
     """Return the page with a secret that waits for this visitor at this address, if there is one."""
-    session = request.state.who.session
+    session: Session | None = request.state.who.session
     if session is None or request.method != "GET":
         return None
     return session.results.pop(f"{request.url.path}?{unquote(request.url.query)}", None)
