@@ -22,7 +22,7 @@ from typing import Final
 import typer
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ralnode.api import Address, ClusterStatus, NodeStatus, RalnodeError, RefusedError, UsageError
+from ralnode.api import Address, ClusterStatus, NodeStatus, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.cli.confirmation import confirm
 from ralnode.core.config.schema import NodeOptions
 from ralnode.identity.data_dir import Standing, read_standing
@@ -81,13 +81,13 @@ def check_joining(
 ) -> str:
     """Apply the rule to a data folder that is about to get the code's secret, and return a warning or an empty string.
 
-    Raise RefusedError if the folder would have to be encrypted. `may_ask` allows a question on a terminal.
+    Raise RefusedError if the folder would have to be encrypted, and as `confirm_plain_disk` does. `may_ask` allows a question on a terminal.
     """
     if options.no_encrypt or is_encrypted(folder) or not is_first_join(folder, code):
         return ""
     is_pool_encrypted = _was_refused(folder, code) or ask_if_encrypted(code, options)
     if is_pool_encrypted is None:
-        has_agreed = may_ask and not is_laptop and confirm_plain_disk()
+        has_agreed = not is_laptop and confirm_plain_disk(code, may_ask=may_ask)
         return "" if has_agreed else NO_ANSWER
     if not is_pool_encrypted:
         return ""
@@ -101,13 +101,23 @@ def check_joining(
     )
 
 
-def confirm_plain_disk() -> bool:
-    """Ask the owner whether to go on although no member has answered, and exit if not. Return False without a terminal."""
-    if not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
-        return False
-    typer.echo(NO_ANSWER, err=True)
-    confirm("join without encryption", yes=False)
-    return True
+def confirm_plain_disk(code: JoinCode, *, may_ask: bool) -> bool:
+    """Ask the owner whether to go on although no member has answered, and exit if not.
+
+    If nobody can be asked, raise UnavailableError. Return False instead for a code without addresses, since such a
+    code also starts the first machine of a new pool.
+    """
+    if may_ask and sys.stdin and sys.stdin.isatty() and sys.stderr.isatty():
+        typer.echo(NO_ANSWER, err=True)
+        confirm("join without encryption", yes=False)
+        return True
+    if code.addresses:
+        raise UnavailableError(
+            "no member accepts this join code at its addresses, so it is unknown whether the pool has encrypted disks. "
+            "Nothing was changed. Switch on the machine that made the code and check its firewall, or get a new code "
+            "with `ralnode invite`. To join anyway, add --no-encrypt, or for a container RALNODE_NO_ENCRYPT=1"
+        )
+    return False
 
 
 @contextmanager

@@ -48,7 +48,8 @@ def test_a_code_that_is_refused_is_named_by_join_and_the_status(machine):
     nas, attic = machine("nas"), machine("attic")
     addresses = JoinCode.decode(nas.ask("invite")["code"]).addresses
     outdated = JoinCode(bytes(32), addresses).encode()
-    attic.cli.ok("join", outdated)
+    assert "get a new code" in words(attic.cli("join", outdated).err)
+    attic.cli.ok("join", outdated, "--no-encrypt")
     attic.wait()
     attic.start()
     cause = f"127.0.0.1 refuses the join code on TCP {addresses[0].port}"

@@ -254,12 +254,16 @@ def test_install_follows_the_join_code_of_the_settings(machine, encrypted_member
     assert ("no_encrypt = true" in machine.layout.config.read_text()) == (option == "--no-encrypt")
 
 
-def test_install_asks_a_person_and_warns_a_script_if_no_member_answers(machine, encrypted_member, monkeypatch):
-    line = ("install", "--disk", machine.place, "--join", JoinCode(bytes(32)).encode())
+def test_install_asks_a_person_and_refuses_a_script_if_no_member_answers(machine, encrypted_member, monkeypatch):
+    nas = encrypted_member()
+    line = ("install", "--disk", machine.place, "--join", nas.ask("invite")["code"])
+    nas.end()
     with monkeypatch.context() as patch:
         patch.setattr(sys.stderr, "isatty", lambda: True)
         assert "Join without encryption?" in machine.refusal(*line, typed=["n"])
-    assert "No member has answered" in machine.run(*line)
+    assert "--no-encrypt" in machine.refusal(*line, "--yes")
+    assert not machine.folder.exists()
+    machine.run(*line, "--no-encrypt")
 
 
 @pytest.mark.parametrize(
@@ -306,7 +310,10 @@ def test_join_and_run_refuse_a_plain_folder_in_an_encrypted_pool(encrypted_membe
         assert ("is not encrypted" in warning) == is_warned
     nas.end()
     cli.env["RALNODE_DATA_DIR"] = str(cli.home / "unanswered")
-    assert "No member has answered" in cli.ok("--json", "join", code).json["warning"]
+    unanswered = [cli("join", code), cli("run", *LOOPBACK)]
+    assert [(each.code, "--no-encrypt" in each.err) for each in unanswered] == [(69, True)] * 2
+    assert not list(cli.home.glob("unanswered/cluster.secret"))
+    assert "No member has answered" in cli.ok("--json", "join", code, "--no-storage").json["warning"]
     cli.env["RALNODE_DATA_DIR"] = str(folder)
     assert cli("run", *LOOPBACK).code == 78  # a container that restarts for ever does not slip in
     assert list(folder.iterdir()) == []

@@ -34,6 +34,7 @@ class FirstJoin:
     """None if no member has answered. False also if the owner has made a choice, so that none was asked."""
     is_code_configured: bool = False
     """Whether the code is in the settings, so that the service joins by itself at its start."""
+    code: JoinCode | None = None
 
 
 def examine(
@@ -55,7 +56,7 @@ def examine(
     if not given_code and any(map(is_occupied, folders)):
         return FirstJoin()
     is_pool_encrypted = pool_encryption.ask_if_encrypted(code, options) if choice.encrypt is None else False
-    return FirstJoin(is_pool_encrypted, is_code_configured=given_code is None)
+    return FirstJoin(is_pool_encrypted, is_code_configured=given_code is None, code=code)
 
 
 def _read_settings(layout: Layout) -> tuple[NodeOptions, JoinCode | None]:
@@ -67,12 +68,12 @@ def _read_settings(layout: Layout) -> tuple[NodeOptions, JoinCode | None]:
 
 
 def settle(layout: Layout, first_join: FirstJoin, choice: Choice, plan: Plan, *, may_ask: bool) -> bool:
-    """Tell whether the owner accepts a plain disk. If no member has answered, ask the owner or add a warning."""
+    """Tell whether the owner accepts a plain disk. If no member has answered, `confirm_plain_disk` decides."""
     accepts_plain = choice.encrypt is False
     folder = plan.main_folder
     stays_plain = folder is not None and folder not in plan.to_encrypt and not is_encrypted(folder)
-    if first_join.is_pool_encrypted is None and stays_plain:
-        accepts_plain = may_ask and pool_encryption.confirm_plain_disk()
+    if first_join.code and first_join.is_pool_encrypted is None and stays_plain:
+        accepts_plain = pool_encryption.confirm_plain_disk(first_join.code, may_ask=may_ask)
         if not accepts_plain:
             plan.notes.append(pool_encryption.NO_ANSWER)
     if accepts_plain and first_join.is_code_configured:
