@@ -66,6 +66,13 @@ async def test_an_admin_is_named_too(house, ann):
     assert await changes(house, "family/new") == [("added", "eve"), ("renamed", "eve"), ("deleted", "eve")]
 
 
+async def test_the_actions_on_a_selection_name_their_user(house, ann):
+    await ann.post("/files/family", {"do": "copy", "item": "other", "to": "family", "name": "a"})
+    await ann.post("/files/family/a", {"do": "move", "item": "other", "to": "family", "name": "b"})
+    await ann.post("/files/family/b", {"do": "delete", "item": "other"})
+    assert await changes(house, "family/b/other") == [("added", "ann"), ("renamed", "ann"), ("deleted", "ann")]
+
+
 async def test_a_copy_or_move_names_its_own_user(house, ann):
     await dav(house, "ann", "MKCOL", "family/a")
     await dav(house, "ann", "PUT", "family/a/f", b"text of Ann")
