@@ -35,8 +35,13 @@ FIREFOX = shutil.which("firefox-esr")
 FIREFOX_FILES = ("test_file_manager.py", "test_form*.py", "test_upload*.py")
 FIREFOX_OFFLINE = {"network.dns.disabled": True, "network.trr.mode": 5, "network.proxy.type": 0}
 """Without names and proxies, Firefox finds none of Mozilla's services. The tests give it the nodes' IP addresses."""
+NO_FOLDERS = "WebDriver BiDi can neither choose nor drop a folder"
 NOT_IN_FIREFOX = {
     "test_entries_are_dragged_onto_a_folder_and_never_replace_a_file": "without a display, the mouse starts no drag",
+    "test_a_chosen_folder_keeps_a_backslash_and_says_that_it_lacks_empty_folders": NO_FOLDERS,
+    "test_a_dropped_folder_keeps_its_empty_folders_and_lists_a_changed_name": NO_FOLDERS,
+    "test_a_dropped_folder_that_is_deleted_stops_its_upload": NO_FOLDERS,
+    "test_a_dropped_folder_that_is_renamed_stays_whole": NO_FOLDERS,
 }
 """The tests that Playwright cannot run in a stock Firefox, with the reasons."""
 SCREENSHOT_STYLE = "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA="
