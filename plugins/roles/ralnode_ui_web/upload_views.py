@@ -8,6 +8,7 @@ The script repeats an upload until it gets an answer, perhaps from another machi
     id          a random name for the file's upload; see `upload_attempts.py`. Its bytes resume only under the same id
     since_ms    the value from the first answer of the GET; see `NodeApi.add`. The script leaves it out of a GET as long
                 as no attempt can have been stored
+    kind        `folder` for an empty folder, which has no body and gets no receipt
 
 `upload_folders.py` describes further parameters. If the upload's folder has been moved, an answer names it as `moved_to`.
 
@@ -48,6 +49,7 @@ from ralnode.dag import cid
 from ralnode.internal.entrances.repeated_uploads import ReadsLatestVersions
 from ralnode.serving.http_refusals import log_refusal
 from ralnode.util.filenames import FORBIDDEN_IN_NAMES, escape_typed, is_equivalent
+from ralnode.util.folders import joined
 from ralnode.util.quantities import format_size
 from ralnode.util.wall_clock import wall_ms
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_QUEUE_SECONDS, UPLOAD_STALL_SECONDS
@@ -76,6 +78,7 @@ _REFUSAL_SECONDS: Final = 120.0
 """A browser whose upload was cut off asks for the reason within this time."""
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
 _CHANGED: Final = "{} was changed or moved during the upload, so this one is kept as {}."
+_UNFIT: Final = "The pool cannot store the name {!r}, so this one is kept as {}."
 _BUSY: Final = ErrorReply(
     503, "other uploads are running; try again", {"Retry-After": "1"}, "UnavailableError", UnavailableError.exit_code
 )
@@ -182,7 +185,10 @@ class UploadViews(Views):
             try:
                 default_size_bytes = _number(query, "offset", 0) + int(length)
                 content = _content({"size": str(default_size_bytes), **query}, attempt.person)
+                if query.get("kind") == "folder":
+                    return as_json(await _add_folder(request, content), 201)
                 answer = await self._add(request, attempt, content, pieces)
+                answer = {**answer, "note": answer["note"] or _unfit_note(query, content, answer["name"])}
                 if query.get("id") and not request.state.who.only_adds:
                     receipt, replaced_root = await _receipt_of(self._node, answer)
                     self._receipts.note_stored(content.origin, receipt)
@@ -285,6 +291,22 @@ class UploadViews(Views):
         note = _BOTH if content.keeps_both else _CHANGED
         added = {**added, **_moved_to(asked.folder, added["name"].rpartition("/")[0])}
         return {**added, "note": "" if is_equivalent(name, content.name) else note.format(content.name, name)}
+
+
+async def _add_folder(request: Request, asked: Content) -> Mapping[str, str]:
+    folder, tree = await _locate(request, asked), node_of(request).tree
+    await needed_folder(request, folder)
+    if not request.state.who.may_write_in(folder.path):
+        raise ForbiddenError("you may not make a folder here. Nothing was stored")
+    made = await tree.make_folder(await tree.resolve(_path(asked._replace(folder=folder.path))))
+    note = _unfit_note(request.query_params, asked, made.path)
+    return {"name": made.path, "note": note, **_moved_to(asked.folder, folder.path)}
+
+
+def _unfit_note(query: Mapping[str, str], content: Content, stored_path: str) -> str:
+    """Return the note for an upload whose path `_content` had to change, or ""."""
+    sent = joined(query.get("folder", "").strip("/"), query.get("name", "").rpartition("/")[2])
+    return "" if sent == _path(content) or not query.get("name") else _UNFIT.format(sent, stored_path)
 
 
 def _person(who: Visitor) -> str:

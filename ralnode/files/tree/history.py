@@ -147,7 +147,7 @@ class History:
             return erased, erase_in_snapshots(batch, path, made_before_ms=deleted_ms if is_reaching else 0)
 
         erased, erasure = await self._namespace.remove(work)
-        if not erased.file_count:
+        if not (erased.file_count or erased.folder_count):
             reason = "it was brought back, or its name was used again" if erased.kept_count else "it has gone already"
             raise RefusedError(f"the deleted {path!r} is no longer in the trash: {reason}. Nothing was changed")
         freed = await self._namespace.former_names.free(path, deleted_ms)

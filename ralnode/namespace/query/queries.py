@@ -23,6 +23,7 @@ from ralnode.namespace.model.rows import NEVER, Kind, Row, decode_facts, entry_o
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table
 from ralnode.namespace.model.trash import TRASH_ONLY
 from ralnode.namespace.query.deleted_files import deleted_files, group_deletions
+from ralnode.namespace.query.deleted_folders import empty_folders
 from ralnode.namespace.query.trash_summary import Deleted, list_deleted
 from ralnode.namespace.renames.followed_rows import stored_path_at, with_followed
 from ralnode.namespace.renames.versions import Lineages
@@ -239,8 +240,11 @@ class ReadTransaction:
         """Yield the rows of each deletion at and below a path up to a time, newest first; see deleted_files.py.
 
         The rows have their present paths, and are sorted by them. Each path has only its newest row of the deletion.
+        Empty folders count only if no deleted file is below the path.
         """
         files = [file for file in deleted_files(self.table, path) if file.deleted_ms <= until_ms]
+        if all(file.path == path for file in files):
+            files += [folder for folder in empty_folders(self.table, path) if folder.deleted_ms <= until_ms]
         for deletion in group_deletions(self.table, files):
             keys = {file.path: file.key for file in reversed(deletion)}
             yield [replace(self.table.by_key(keys[each]), path=each) for each in sorted(keys)]

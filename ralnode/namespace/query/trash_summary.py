@@ -18,6 +18,7 @@ from ralnode.namespace.model.rows import NEVER, folders_above, split
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.trash import ENDED, HAS_PRESENT_CONTENT
 from ralnode.namespace.query.deleted_files import DeletedFile, deleted_files, group_deletions
+from ralnode.namespace.query.deleted_folders import empty_folders
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.renames.followed_rows import PRESENT_PATH, rows_to_erase, with_followed
 from ralnode.namespace.renames.records import moves_in
@@ -72,6 +73,11 @@ def list_deleted(table: Table, folder: str, limit: int, words: str = "") -> list
         for listed in folders:
             _count(totals_by_folder.setdefault(listed, {}), file)
     items += [_latest_deletion(table, path, totals.values()) for path, totals in totals_by_folder.items()]
+    empty: dict[str, tuple[Deleted, list[DeletedFile]]] = {}
+    for each in sorted(empty_folders(table, folder), key=lambda each: each.deleted_ms):
+        for listed in listed_folders(each.path):
+            empty[listed] = Deleted(listed, True, 0, 0, each.deleted_ms, each.until_ms), [each]
+    items += [item for path, item in empty.items() if path not in totals_by_folder]
     newest = nlargest(limit, items, key=lambda item: item[0].deleted_ms)
     return [_with_user(table, item, removals) for item, removals in newest]
 

@@ -361,6 +361,7 @@ class WriteBatch:
         self._choose_versions(path, twins)
         self.endings.end(twins)
         live_count = len(twins) + self.endings.end_below(path, erases=True) + self.endings.end_below(path)
+        self.endings.erase_folders(path)
         self.endings.blank(_CHOSEN_TO_ERASE, {})
         self._flag_conflict_copies([path, *folders_above(path)])
         if live_count:
@@ -391,6 +392,7 @@ class WriteBatch:
     def empty_trash(self, folder: str = "") -> int:
         """Erase all ended rows at and below a path, held or not. Return the number of versions erased."""
         where, values = rows_to_erase(self.table, folder, frees_quota=True)
+        self.endings.erase_folders(folder)
         return self.endings.blank(f"{ENDED} AND {where}", values)
 
     def thin_mount_versions(self, path: str) -> None:

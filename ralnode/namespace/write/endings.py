@@ -19,6 +19,7 @@ from ralnode.namespace.model.rows import (
     Row,
 )
 from ralnode.namespace.model.table import SUBTREE, within
+from ralnode.namespace.query.deleted_folders import deleted_folders, ended_folders
 from ralnode.namespace.retention import eviction
 from ralnode.namespace.write.row_writer import RowWriter
 from ralnode.util.quantities import format_size
@@ -117,6 +118,14 @@ class Endings:
         self._rows.update(held, RELEASE_HOLD)
         # A released week-old version may now be evicted. Reporting its root makes files/write/old_trash.py check it again.
         self._rows.touched.add_roots(row.content.root for row in held if eviction.may_be_stale(row, self._rows.clock))
+
+    def erase_folders(self, path: str, until_ms: int = NEVER) -> int:
+        """Take the folders at and below a path that were deleted by a time out of the trash, and return how many."""
+        paths = {row.path for row in deleted_folders(self._table, path) if row.ended <= until_ms}
+        if paths:
+            rows = (self._table.by_id(row.id) for row in ended_folders(self._table, path) if row.path in paths)
+            self._rows.shorten(filter(None, rows), DAY_MS)
+        return len(paths)
 
     def blank(self, where: str, values: Mapping[str, str]) -> int:
         """Erase the ended rows that meet a condition, release their holds, and return how many there were.

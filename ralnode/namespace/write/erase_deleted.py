@@ -25,6 +25,7 @@ class Erased(NamedTuple):
     size_bytes: int
     kept_count: int
     """The number of other files whose earlier versions stay."""
+    folder_count: int
 
 
 def erase_deleted(batch: WriteBatch, path: str, deleted_ms: int) -> Erased:
@@ -43,11 +44,13 @@ def erase_deleted(batch: WriteBatch, path: str, deleted_ms: int) -> Erased:
     kept_count = len(lineage.spare_shared_versions(table, with_trash=True))
 
     file_count = len({file.path for file in files if lineage.is_chosen(table, file.key)})
+    is_file = any(file.path == path and file.deleted_ms == deleted_ms for file in files)
+    folder_count = 0 if is_file else batch.endings.erase_folders(path, deleted_ms)
     if not file_count:
-        return Erased(0, 0, kept_count)
+        return Erased(0, 0, kept_count, folder_count)
     size_bytes = table.number(
         f"SELECT total(size) FROM (SELECT max(r.size) AS size FROM {CHOSEN_ROWS} GROUP BY c.root)"
     )
     lineage.choose_expanded_folders(table, path)
     batch.endings.blank(f"{CHOSEN} AND (+r.root != x'' OR {HELD_UNINDEXED})", {})
-    return Erased(file_count, size_bytes, kept_count)
+    return Erased(file_count, size_bytes, kept_count, folder_count)

@@ -20,6 +20,7 @@ from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, decode_mtime, folders_above, split
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.users import users_in
+from ralnode.namespace.query.deleted_folders import ended_folders
 from ralnode.namespace.query.horizons import Horizons
 from ralnode.namespace.query.moments import read_state
 from ralnode.namespace.query.queries import ReadTransaction
@@ -74,7 +75,7 @@ def restore_deleted(batch: WriteBatch, path: str, until_ms: int = NEVER) -> Rest
         batch.bring_back([(free, row)])
         numbered.append(replace(row, path=free))
     times = {row.ended for row in (*rows, *beside)}
-    for folder in _ended_folders(batch.table, path):  # the empty ones that went with them
+    for folder in ended_folders(batch.table, path):  # the empty ones that went with them
         if folder.ended in times and not batch.table.exists(folder.path):
             with suppress(OccupiedError):  # a file has taken the name of a folder above
                 batch.bring_back([(folder.path, folder)])
@@ -102,12 +103,6 @@ def _sort_out(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], list[Row
         else:
             beside.append(row)
     return [files[each] for each in sorted(files)], beside, taken
-
-
-def _ended_folders(table: Table, path: str) -> list[Row]:
-    """List the ended rows of the folders at and below a path, under their present paths and in the order of those."""
-    rows = present_rows(table, path, f"+r.kind = {Kind.FOLDER} AND +r.ended < {NEVER}")
-    return sorted(rows, key=lambda row: (row.path, row.ended))
 
 
 def restore_as_of(
@@ -330,7 +325,7 @@ def _bring_back(batch: WriteBatch, path: str, rows: Sequence[Row]) -> None:
     if not missing:
         return
     top = min(path, *missing, key=len)
-    last_rows = {row.path: row for row in _ended_folders(batch.table, top)}
+    last_rows = {row.path: row for row in ended_folders(batch.table, top)}
     for folder in missing:
         last = last_rows.get(folder)
         if last is not None and last.ended < above[folder].ended:
