@@ -18,6 +18,9 @@ from ralnode.util.phrases import listed
 from ralnode_ui_web.side_effects import SideEffects, move_params, preview_moves
 from ralnode_ui_web.text_format import sentence
 
+type Progress = Callable[[int, int], None]
+"""Is told how many entries are done and how many there are, and two zeros at the end."""
+
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
@@ -32,7 +35,7 @@ class Outcome:
         return replace(self, text=f"{self.text.removesuffix('.')}. {remark}")
 
 
-async def delete_all(tree: PoolTree, folder: str, names: Sequence[str]) -> Outcome:
+async def delete_all(tree: PoolTree, folder: str, names: Sequence[str], progress: Progress) -> Outcome:
     """Move entries to the trash. Nobody has confirmed this, so a deletion that could not be undone is refused."""
     for name in names:
         found = await tree.policy(joined(folder, name))
@@ -46,7 +49,7 @@ async def delete_all(tree: PoolTree, folder: str, names: Sequence[str]) -> Outco
     async def delete(name: str) -> None:
         removals.append(await tree.remove(joined(folder, name)))
 
-    outcome = replace(await apply_each(names, delete, "deleted"), removals=removals)
+    outcome = replace(await apply_each(names, delete, progress, "deleted"), removals=removals)
     return outcome.with_remark(undo_sentence({seconds for each in removals for seconds in each.keep_seconds}))
 
 
@@ -70,7 +73,7 @@ class Transfer:
         moves = {joined(self.folder, name): joined(self.destination, new) for name, new in self._plan().items()}
         return await preview_moves(node, moves, into_folder=False)
 
-    async def perform(self, node: NodeApi) -> Outcome:
+    async def perform(self, node: NodeApi, progress: Progress) -> Outcome:
         tree, new_names, fewer, renamed = node.tree, self._plan(), list[str](), list[str]()
         to_erase = (await self.preview(node)).exposed if self.erases_history else ()
         erased: list[str] = []
@@ -87,7 +90,7 @@ class Transfer:
                 renamed.append(new_names[name])
 
         verb = "copied" if self.is_copy else "moved"
-        outcome = await apply_each(self.names, transfer, verb, f" to {self.destination or 'the top'}")
+        outcome = await apply_each(self.names, transfer, progress, verb, f" to {self.destination or 'the top'}")
         if renamed:
             outcome = outcome.with_remark(f"Where a name was taken, both were kept: see {listed(renamed)}")
         if erased:
@@ -118,10 +121,11 @@ class Transfer:
 
 
 async def apply_each(
-    names: Sequence[str], change: Callable[[str], Awaitable[None]], verb: str, where: str = ""
+    names: Sequence[str], change: Callable[[str], Awaitable[None]], progress: Progress, verb: str, where: str = ""
 ) -> Outcome:
     """Change each entry in turn, until one fails. If the first fails, raise its error, since nothing was done."""
     for count, name in enumerate(names):
+        progress(count, len(names))
         try:
             await change(name)
         except RalnodeError as error:
@@ -130,4 +134,6 @@ async def apply_each(
             reason = sentence(error.without_outcome)
             done = f"{verb} only {count:,} of {len(names):,}{where}: {listed(names[:count])}"
             return Outcome(f"{done}. Stopped at {name}: {reason} Left to do: {listed(names[count:])}", error)
+        finally:
+            progress(0, 0)
     return Outcome(f"{verb} {listed(names)}{where}")

@@ -28,7 +28,7 @@ from ralnode_ui_web.damaged import INCOMPLETE, kept_part
 from ralnode_ui_web.filelist import Query, page_of
 from ralnode_ui_web.listings import find_name_above, locate_past, read_listing, read_query
 from ralnode_ui_web.past_views import check_download, partial_past_of
-from ralnode_ui_web.replies import ForbiddenError, Replies, error_reply_of, form_route, go_to, node_of
+from ralnode_ui_web.replies import ForbiddenError, Replies, as_json, error_reply_of, form_route, go_to, node_of
 from ralnode_ui_web.selection import Selection
 from ralnode_ui_web.side_effects import ORIGINALS_FIELD, SideEffects, accept_originals, preview_deletion
 from ralnode_ui_web.text_format import address, sentence
@@ -40,7 +40,7 @@ _REPEATED_FIELDS: Final = ("do", "q", "order", "page", "item", "pick", "all", "t
 
 
 class SelectionViews:
-    """The routes under /zip and /pick, and the POSTs under /files."""
+    """The routes under /zip, /pick and /progress, and the POSTs under /files."""
 
     def __init__(self, replies: Replies, files_shown: int) -> None:
         self._replies = replies
@@ -52,6 +52,7 @@ class SelectionViews:
             Route("/zip/{path:path}", self.download),
             Route("/pick", self.pick),
             Route("/pick/{path:path}", self.pick),
+            Route("/progress", self.progress),
             form_route("/files", self.change, self._refused),
             form_route("/files/{path:path}", self.change, self._refused),
         ]
@@ -117,7 +118,7 @@ class SelectionViews:
                     return self._confirm(request, query, f"Delete {listed(names)}?", effects)
                 await accept_originals(node, form.texts(ORIGINALS_FIELD), paths)
                 name_in_sight = await find_name_above(request, query, set(names)) if asks else ""
-                outcome = await delete_all(node.tree, query.path, names)
+                outcome = await delete_all(node.tree, query.path, names, who.note_progress)
             case "undo":
                 deletion = who.session.deletion if who.session else None
                 outcome = await undo_deletion(node.tree, who, form.text("deletion"))
@@ -128,7 +129,7 @@ class SelectionViews:
                     title = f"Move {listed(transfer.names)} to {transfer.destination or 'the top'}?"
                     return self._confirm(request, query, title, effects)
                 name_in_sight = await find_name_above(request, query, set(transfer.names)) if asks else ""
-                outcome = await transfer.perform(node)
+                outcome = await transfer.perform(node, who.note_progress)
             case _:
                 raise UsageError("tick some files first, and give a name to a new folder. Nothing was changed")
         node.note("warning" if outcome.error else "info", f"{who.name}: {outcome.text}")
@@ -139,6 +140,12 @@ class SelectionViews:
             )
         who.flash(sentence(outcome.text), offer_undo(who, outcome.removals))
         return go_to(query.href_at(name_in_sight))
+
+    async def progress(self, request: Request) -> Response:
+        """Tell progress.js how far the session's running change is."""
+        session = request.state.who.session
+        done, total = session.progress if session else (0, 0)
+        return as_json({"done": done, "total": total})
 
     async def _refused(self, request: Request, error: RalnodeError) -> Response:
         form = request.state.form

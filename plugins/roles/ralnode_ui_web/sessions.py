@@ -45,6 +45,8 @@ class Session:
     """The pages with a secret that the browser is about to fetch, by address. `submissions.py` drops them soon."""
     deletion: Deletion | None = None
     """The latest deletion, while it can be undone."""
+    progress: tuple[int, int] = (0, 0)
+    """How many entries the running change has done, and how many it has."""
     is_ended: bool = False
     user: User | None = None
     """The user as of the session's latest request, or None after a sign-in with a shared password or a link."""

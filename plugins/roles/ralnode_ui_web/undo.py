@@ -53,7 +53,7 @@ async def undo_deletion(tree: PoolTree, who: Visitor, deletion_id: str) -> Outco
         session.deletion = None
         notes.extend(answer.notes)
 
-    outcome = await apply_each(list(deletion.removed_ms), restore, "brought back")
+    outcome = await apply_each(list(deletion.removed_ms), restore, who.note_progress, "brought back")
     return outcome.with_remark(". ".join(notes)) if notes else outcome
 
 

@@ -109,6 +109,10 @@ class Visitor:
         if self.session is not None:
             self.session.flashes = [*self.session.flashes, Flash(text, deletion_id)][-FLASHES_MAX:]
 
+    def note_progress(self, done: int, total: int) -> None:
+        if self.session is not None:
+            self.session.progress = done, total
+
     def take_flashes(self) -> list[Flash]:
         """Return the queued messages and clear them."""
         if self.session is None:
