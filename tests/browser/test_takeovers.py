@@ -209,3 +209,29 @@ def test_a_successor_gets_the_uploads_that_it_never_heard_of_even_if_they_are_sm
     wait_for(lambda: scene.has(note))
     photos = {scene.get(scene.new, f"/content/ann/{name}").body() for name in ("photo", "photo (2)")}
     assert photos == {renamed, photo.read_bytes()}
+
+
+@pytest.mark.release
+def test_each_file_of_an_upload_across_a_takeover_is_whole_or_listed_as_missing(scene):
+    paths = [scene.write(f"{number:02}", 300_000) for number in range(30)]
+
+    def interrupt(route):
+        if route.request.method == "PUT" and "name=10&" in route.request.url and scene.old.is_running:
+            scene.take_over()
+        if route.request.method != "PUT" or "name=2" not in route.request.url:  # the last ten never get through
+            route.continue_()
+
+    scene.page.route("**/actions/upload?*", interrupt)
+    scene.page.set_input_files("#add-files", paths)
+    lines = scene.page.locator(".uploads .name")
+    wait_for(lambda: sorted(each[:2] for each in lines.all_inner_texts()) == ["20", "21", "22"], FAILOVER_MS / 1000)
+    page = scene.page.context.new_page()
+    address = scene.page.url
+    scene.page.close()
+    page.goto(address)
+    page.locator("#missing").wait_for()
+    listed = [line.split()[0] for line in page.inner_text("#missing .names").splitlines()]
+    assert listed == [f"ann/{path.name}" for path in paths[20:]]
+    scene.page = page
+    assert scene.names_on(scene.new) == [path.name for path in paths[:20]]
+    assert all(scene.has(path) for path in paths[:20])

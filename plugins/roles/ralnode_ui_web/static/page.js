@@ -9,7 +9,7 @@
   let liveUrl = main.dataset.live; // only pages that show the pool's status have a stream
   const probeUrl = document.currentScript.dataset.probeUrl;
   const PROBE_MS = 5000; // the time between probes, and the limit for each
-  const SILENT_MS = liveUrl ? 4000 : 3 * PROBE_MS; // a stream has a sign of life every 2 s
+  const STREAM_SILENT_MS = 4000; // a stream has a sign of life every 2 s
   const postponed = new Map(); // the addresses of the pictures that were loading when the connection was lost
   const edited = new WeakSet(); // the fields in which the visitor has typed or chosen something
   let heardAt = Date.now();
@@ -18,7 +18,7 @@
   let isRefused = false; // whether the machine answers but gives no stream, as after a sign-out
   let missedProbes = 0;
 
-  const isSilent = () => Date.now() - Math.max(heardAt, shownAt) > SILENT_MS;
+  const isSilent = () => Date.now() - Math.max(heardAt, shownAt) > (liveUrl ? STREAM_SILENT_MS : 3 * PROBE_MS);
 
   // Without a sign of life, nothing here is known to be true any more, so everything turns grey.
   const look = () => {
@@ -92,10 +92,11 @@
     shownAt = Date.now();
     follow();
   });
-  document.addEventListener("viewchange", () => { // each top-level folder has a stream of its own
-    const entryOf = (url) => new URL(url, location.href).searchParams.get("entry");
-    if (!liveUrl || entryOf(liveUrl) === entryOf(main.dataset.live)) return;
+  document.addEventListener("viewchange", () => { // each tab, machine and top-level folder has a stream of its own, or none
+    const withoutTicket = (url) => url?.replace(/since=[^&]*/, "");
+    if (withoutTicket(liveUrl) === withoutTicket(main.dataset.live)) return;
     liveUrl = main.dataset.live;
+    shownAt = Date.now();
     follow();
   });
   main.addEventListener("input", ({target}) => edited.add(target));

@@ -1,9 +1,9 @@
 // Uploads dropped or chosen files and folders, a few at a time. An upload continues by itself after a stall, a restart or a change
 // of machine, and a refused one is listed with its reason. After such a change, the latest uploads are checked on the successor.
-// upload_views.py describes the requests. Without this script, the form posts one file.
+// upload_views.py describes the requests, and missing.js lists what never arrived. Without this script, the form posts one file.
 (() => {
   "use strict";
-  const tray = document.getElementById("tray"); // it stays while the visitor changes folders
+  const tray = document.getElementById("tray"); // navigation.js keeps it through every view
   const list = tray.querySelector(".uploads");
   const AT_ONCE = 3; // a browser has six connections, and the page needs the others
   const QUIET_SECONDS = 3; // after this time without progress, the node is asked whether it still has the request
@@ -14,12 +14,15 @@
   const POLL_SECONDS = 5; // while there are recent files, the page asks this often which machine answers
   const NO_CONNECTION = "No connection. The upload will continue by itself.";
   const waiting = [];
+  const running = new Set();
   const failures = new Set();
   const recent = new Set(); // the finished uploads that a successor must check
   const checks = new Set(); // the finished uploads whose check is waiting or running
-  const total = { round: 0, files: 0, done: 0, renamed: 0, bytes: 0, sent: 0, lost: 0, startedAt: 0 }; // `round` grows at each reset
+  const total = { round: 0, files: 0, done: 0, renamed: 0, cancelled: 0, bytes: 0, sent: 0, lost: 0, startedAt: 0 }; // `round` grows at each reset
   const measured = new Set(); // the uploads that are part of `total.bytes`; `total.lost` has what they sent in vain
+  const arrived = new Set(); // the stored paths of this round
   let busy = 0;
+  let uploadCount = 0;
   // The folder that is shown, or null if it takes no uploads. The uploads of one choice share a copy of it as their `place`.
   // `here` is the path that was shown, and `base` is its name at the node's `mark`; see upload_folders.py.
   // `filled` has the folders in which the choice has stored a file, and `notes` the lines about its moved folders.
@@ -63,6 +66,9 @@
   });
   fold.className = "tool";
   const resendNote = make("li", "The pool has changed machines or restarted. Files that it lacks are sent again.");
+  const pickerNote = make("li", "The browser's folder picker leaves out empty folders. To keep them, drag the folder onto this page.");
+  const cancelAll = button("Cancel", "Cancel the upload", () => cancel());
+  cancelAll.className = "tool";
   summary.append(summed, fold);
 
   const showInSummary = (element, isShown) => {
@@ -71,10 +77,11 @@
   };
 
   const sum = () => {
-    const { files, done, renamed, bytes, sent } = total;
-    const ended = done + failures.size;
+    const { files, done, renamed, cancelled, bytes, sent } = total;
+    const ended = done + failures.size + cancelled;
     if (!summary.isConnected) list.prepend(summary);
     showInSummary(retryAll, failures.size > 1);
+    showInSummary(cancelAll, ended < files);
     showInSummary(whole, ended < files);
     whole.max = Math.max(1, bytes);
     whole.value = sent;
@@ -85,7 +92,8 @@
     const added = `${done.toLocaleString()} added${renamed ? `, ${renamed} under a new name` : ""}${failed}`;
     const adding = `Adding ${ended + 1} of ${files.toLocaleString()}: ${size(sent)} of ${size(bytes)}${left}${failed}`;
     const checking = `Checking that the latest files are still there${failed}`;
-    const afterwards = checks.size ? checking : added;
+    const outcome = cancelled ? `Cancelled: ${added}, ${cancelled.toLocaleString()} not added` : added;
+    const afterwards = checks.size ? checking : outcome;
     summed.textContent = ended < files ? adding : afterwards;
     summary.classList.toggle("done", done === files && !checks.size);
   };
@@ -96,6 +104,20 @@
   const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/[^.]$/, "$&.");
   const pathOf = ({ place, folder, file }) => `${folder.slice(place.here.length)}/${file.name}`.replace(/^\//, "");
   const fullPathOf = ({ folder, file }) => `${folder}/${file.name}`;
+
+  const report = (state, uploads) => {
+    const files = uploads.map((upload) => {
+      const path = fullPathOf(upload).replace(/^\//, "") + (upload.kind === "folder" ? "/" : "");
+      return { number: upload.number ??= ++uploadCount, path, isUnsure: upload.isUnsure };
+    });
+    document.dispatchEvent(new CustomEvent("uploadstate", { detail: { state, files } }));
+  };
+
+  const noteUnsure = (upload, isUnsure) => {
+    if (isUnsure === upload.isUnsure) return;
+    upload.isUnsure = isUnsure;
+    report("changed", [upload]);
+  };
 
   const showLine = (upload) => {
     upload.line = make("li", "");
@@ -122,9 +144,10 @@
     sum();
   };
 
-  const showEnd = (upload, { problem, note }) => {
+  const showEnd = (upload, { problem, note, name }) => {
     const { line } = upload;
     line.remove();
+    if (!problem) report("over", [upload]);
     if (checks.has(upload) && !problem) {
       checks.delete(upload);
       sum();
@@ -140,6 +163,7 @@
       list.insertBefore(line, list.querySelector(".renamed"));
     } else {
       total.done++;
+      arrived.add(name);
     }
     if (note && !upload.isRenamed) {
       upload.isRenamed = true;
@@ -147,6 +171,26 @@
       list.append(make("li", note, "renamed"));
     }
     sum();
+  };
+
+  const showCancelled = (uploads) => {
+    for (const upload of uploads) {
+      upload.line?.remove();
+      total.bytes -= upload.file.size;
+      total.sent -= upload.sent;
+    }
+    total.cancelled += uploads.length;
+    report("cancelled", uploads);
+    sum();
+  };
+
+  const arrivedLine = make("li", "");
+  const showArrived = () => {
+    const details = make("details", "");
+    const names = Object.assign(make("div", [...arrived].join("\n"), "names"), { tabIndex: 0 });
+    details.append(make("summary", "Show what was added"), names);
+    arrivedLine.replaceChildren(details);
+    summary.after(arrivedLine);
   };
 
   // Counts an upload as unsent. Its size is part of the total only once, however often it is sent.
@@ -207,11 +251,11 @@
   // Sends a request without a time limit, since a slot or a disk may take long. A machine that was switched off never closes the
   // connection, so the request is abandoned once the machine at this address no longer confirms it.
   const ask = async (upload, method, offset = 0) => {
-    const { id, file, replace, since, place } = upload;
+    const { id, file, kind = "file", replace, since, place } = upload;
     const folder = sentPath(place, upload.folder);
     const base = sentPath(place, foldersOf(upload).find((each) => place.filled.has(each)) ?? place.here);
     const mtime_ms = Math.max(0, file.lastModified);
-    const query = { id, name: file.name, size: file.size, mtime_ms, folder, base, ...place.mark, replace, offset };
+    const query = { id, kind, name: file.name, size: file.size, mtime_ms, folder, base, ...place.mark, replace, offset };
     if (method === "PUT" || upload.mayBeStored) query.since_ms = since;
     if (method === "GET") Object.assign(query, upload.receipt);
     const body = method === "PUT" ? file.slice(offset) : null;
@@ -223,6 +267,7 @@
       showProgress(upload, Math.min(file.size, offset + loaded));
     };
     const { request, answer } = start(method, query, { body, onprogress });
+    upload.interrupt = () => request.abort();
     while (!await Promise.race([answer, pause(QUIET_SECONDS)])) {
       if (!hasMoved) {
         const watch = start("GET", { id, watch: "yes" }, { seconds: ANSWER_SECONDS });
@@ -267,12 +312,15 @@
     upload.since ??= found.since_ms ?? 0;
     if (found.is_there) return found;
     countAsUnfinished(upload);
+    noteUnsure(upload, true);
+    upload.wasPut = true;
     const offset = upload.distrustsCheckpoint ? 0 : found.offset || 0;
     if (offset > upload.offset) upload.setbacks = 0;
     upload.offset = offset;
     const answer = await ask(upload, "PUT", offset);
     upload.distrustsCheckpoint = offset > 0 && Boolean(answer.error) && !answer.mayRetry && [400, 500].includes(answer.status);
     upload.mayBeStored ||= answer.isOk || !answer.isPartial;
+    if (answer.error || !upload.mayBeStored) noteUnsure(upload, false);
     if (answer.isOk) for (const each of foldersOf(upload)) place.filled.add(each);
     showMove(upload, answer);
     return answer;
@@ -286,14 +334,30 @@
     return status ? `the server gave an unexpected answer (status ${status})` : "the connection broke while this file was sent";
   };
 
+  const rest = (upload, seconds) => new Promise((resolve) => {
+    upload.interrupt = resolve;
+    pause(upload.isCancelled ? 0 : seconds).then(resolve);
+  });
+
+  // Finds out whether a cancelled file has arrived after all. The node answers once the aborted request has ended there.
+  const settle = async (upload) => {
+    if (!upload.wasPut) return null;
+    upload.mayBeStored = true;
+    const found = await ask(upload, "GET");
+    if (found.answerer) upload.isUnsure = false;
+    return found.is_there ? found : null;
+  };
+
   // Repeats an upload until it has arrived or is refused. Returns a `problem`, or a `note` if the file got another name.
+  // Returns null if the upload was cancelled.
   const bring = async (upload) => {
     if (upload.entry) return { problem: "this cannot be read on your device" };
     let refusals = 0;
-    for (upload.setbacks = 0; ; await pause(RETRY_SECONDS * Math.max(1, upload.setbacks))) {
+    for (upload.setbacks = 0; !upload.isCancelled; await rest(upload, RETRY_SECONDS * Math.max(1, upload.setbacks))) {
       const answer = await attempt(upload);
       const { status } = answer;
       if (answer.isOk) return answer;
+      if (upload.isCancelled) break;
       const hasGone = !checks.has(upload) && !await isReadable(upload.file);
       if (hasGone) return { problem: "the file was changed or removed on your device. Choose it again" };
       if (status === 401) {
@@ -309,21 +373,40 @@
         showPause(upload, `${sentence(reasonOf(answer))} Trying again.`);
       }
     }
+    return settle(upload);
   };
 
   // --- the queue ---
 
   const work = async () => {
     busy++;
+    tray.classList.add("running");
     for (let upload = waiting.shift(); upload; upload = waiting.shift()) {
       showLine(upload);
+      running.add(upload);
       const answer = await bring(upload);
       const wasSent = !checks.has(upload);
-      showEnd(upload, answer);
-      if (!answer.problem) remember(upload, answer, wasSent);
+      running.delete(upload);
+      if (answer) showEnd(upload, answer);
+      else showCancelled([upload]);
+      if (answer?.isOk && upload.kind !== "folder") remember(upload, answer, wasSent);
     }
-    busy--;
-    if (!busy && total.done) document.dispatchEvent(new Event("folderchange")); // navigation.js fetches the entries again
+    if (--busy) return;
+    tray.classList.remove("running");
+    if (total.cancelled && total.done) showArrived();
+    if (total.done) document.dispatchEvent(new Event("folderchange")); // navigation.js fetches the entries again
+  };
+
+  // The checks go on, since their files count as added.
+  const cancel = () => {
+    const unsent = waiting.splice(0);
+    waiting.push(...unsent.filter((upload) => checks.has(upload)));
+    showCancelled(unsent.filter((upload) => !checks.has(upload)));
+    for (const upload of running) {
+      if (checks.has(upload) || upload.isCancelled) continue;
+      upload.isCancelled = true;
+      upload.interrupt?.();
+    }
   };
 
   const startWork = () => {
@@ -343,7 +426,7 @@
     for (const upload of uploads) {
       const id = crypto.getRandomValues(new Uint32Array(3)).join("-");
       countFromStart(upload);
-      waiting.push(Object.assign(upload, { id, mayBeStored: false, receipt: null, askedInstances: new Set() }));
+      waiting.push(Object.assign(upload, { id, mayBeStored: false, wasPut: false, receipt: null, askedInstances: new Set() }));
     }
     startWork();
   };
@@ -362,8 +445,9 @@
       upload.askedInstances.add(instance);
       recent.delete(upload);
       checks.add(upload);
-      waiting.unshift(upload);
+      waiting.unshift(Object.assign(upload, { isUnsure: true, isCancelled: false }));
     }
+    report("changed", unasked);
     startWork();
   };
 
@@ -416,30 +500,38 @@
       upload.line.remove();
     }
     enqueue(uploads.filter((upload) => !upload.entry));
-    for (const { entry, folder, place, replace } of uploads.filter((upload) => upload.entry)) {
+    for (const upload of uploads.filter((each) => each.entry)) {
+      const { entry, folder, place, replace } = upload;
       const found = [];
       await walk(entry, folder, found);
-      total.files--;
+      discard(upload);
       append(found, { place, replace });
     }
   };
 
+  // Forgets a failure whose file is chosen anew.
+  const discard = (upload) => {
+    failures.delete(upload);
+    upload.line.remove();
+    total.files--;
+    report("over", [upload]);
+  };
+
   const append = (found, choice) => {
-    total.files += found.length;
-    enqueue(found.map((each) => ({ ...each, ...choice })));
+    const uploads = found.map((each) => ({ ...each, ...choice, isUnsure: false }));
+    total.files += uploads.length;
+    report("chosen", uploads);
+    enqueue(uploads);
   };
 
   // A new choice starts a new count, but earlier failures stay listed unless their files are chosen again.
   const add = (found, choice) => {
     if (!found.length) return;
     const paths = new Set(found.map(fullPathOf));
-    for (const upload of [...failures].filter((each) => paths.has(fullPathOf(each)))) {
-      failures.delete(upload);
-      upload.line.remove();
-      total.files--;
-    }
+    for (const upload of [...failures].filter((each) => paths.has(fullPathOf(each)))) discard(upload);
     if (!busy) {
-      Object.assign(total, { round: total.round + 1, files: failures.size, done: 0, renamed: 0 });
+      Object.assign(total, { round: total.round + 1, files: failures.size, done: 0, renamed: 0, cancelled: 0 });
+      arrived.clear();
       list.replaceChildren(...[...failures].map((upload) => upload.line));
     }
     append(found, choice);
@@ -451,8 +543,11 @@
     place: { ...shownPlace, filled: new Set(), notes: new Map() },
     replace: document.querySelector("#add [name=replace]:checked") ? "yes" : "",
   });
-  const within = (path) => [shownPlace.here, ...path.split("/").slice(0, -1)].filter(Boolean).join("/");
-  const chosen = (files) => add([...files].map((file) => ({ file, folder: within(file.webkitRelativePath || "") })), currentChoice());
+  const folderOf = ({ name, webkitRelativePath: path }) => {
+    const depth = path.endsWith(name) ? 1 : name.split("\\").length; // Chrome turns the backslashes of a path into slashes
+    return [shownPlace.here, ...path.split("/").slice(0, -depth)].filter(Boolean).join("/");
+  };
+  const chosen = (files) => add([...files].map((file) => ({ file, folder: folderOf(file) })), currentChoice());
 
   // Collects the files of a dropped entry. An entry that cannot be read is collected itself, and will be listed as a failure.
   const walk = (entry, folder, found) => read(entry, folder, found).catch(() => {
@@ -466,11 +561,13 @@
     }
     const reader = entry.createReader();
     const inner = [folder, entry.name].filter(Boolean).join("/");
+    const countBefore = found.length;
     for (;;) {
       const part = await new Promise((resolve, reject) => { reader.readEntries(resolve, reject); });
-      if (!part.length) return;
+      if (!part.length) break;
       for (const each of part) await walk(each, inner, found);
     }
+    if (found.length === countBefore) found.push({ kind: "folder", file: new File([], entry.name), folder });
   };
 
   const dropped = async (transfer, folder) => {
@@ -501,6 +598,12 @@
     for (const each of [input, folders]) {
       each.classList.add("unseen");
       each.addEventListener("change", () => { chosen(each.files); each.value = ""; });
+    }
+    for (const kind of ["change", "cancel"]) { // a browser may report the choice of an empty folder as cancelled
+      folders.addEventListener(kind, () => {
+        list.append(pickerNote);
+        if (!summary.isConnected) sum();
+      });
     }
   };
 
