@@ -78,25 +78,27 @@ def test_no_short_word_is_broken_on_a_phone(phone, cluster):
 
 @pytest.mark.parametrize("zone", ["Pacific/Kiritimati", "Pacific/Pago_Pago"])  # these never have the same date
 def test_the_first_page_of_a_link_and_live_events_are_in_the_zone_of_the_visitor(
-    chromium, cluster, signed_in, watch, zone
+    chromium, cluster, signed_in, watch, zone, page
 ):
+    machine_url = f"{cluster.address}/machines/{cluster.status()['me']}"
+    page.goto(machine_url)  # a browser in another zone follows the same view
     command = cluster.first.client.command
     command("user_add", {"name": zone[8:12].lower(), "password": "a long password", "write": [f"{zone}/new"]})
     with watch.follow(chromium.new_context(storage_state=signed_in, timezone_id=zone, **PHONE)) as context:
-        page = context.new_page()
-        page.goto(f"{cluster.address}/machines/{cluster.status()['me']}")
-        page.wait_for_selector(f"#events time[datetime$='{datetime.now(ZoneInfo(zone)):%:z}']")
-        page.wait_for_load_state()
+        visitor = context.new_page()
+        visitor.goto(machine_url)
+        visitor.wait_for_selector(f"#events time[datetime$='{datetime.now(ZoneInfo(zone)):%:z}']")
+        visitor.wait_for_load_state()
         link = command("link_add", {"path": zone})
-        shown = page.locator("#events li", has_text=link["id"]).locator("time").inner_text()
+        shown = visitor.locator("#events li", has_text=link["id"]).locator("time").inner_text()
         assert (
             abs(datetime.fromisoformat(shown).replace(tzinfo=ZoneInfo(zone)).timestamp() - link_time(cluster, link))
             < 60
         )
         context.clear_cookies()
-        page.goto(link["url"])
-        page.wait_for_timeout(2000)
-        page.locator(".when", has_text=re.compile(shown[:10])).wait_for()
+        visitor.goto(link["url"])
+        visitor.wait_for_timeout(2000)
+        visitor.locator(".when", has_text=re.compile(shown[:10])).wait_for()
 
 
 def link_time(cluster, link):

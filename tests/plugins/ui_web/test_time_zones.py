@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from page.client import Web
-from page.nodes import page_of, running
+from page.nodes import page_of, put, running
 
 from ralnode.api import EventLine
 
@@ -58,3 +59,15 @@ async def test_a_typed_time_is_read_in_the_zone_of_the_visitor(tmp_path: Path) -
         assert f"{tomorrow} 09:00:00." in shown
         assert f'value="letters@{tomorrow}T19:00:00.000Z"' in shown
         assert "Time in Pacific/Honolulu" in (await client.get("/files/letters?moments")).text
+
+
+@pytest.mark.slow
+async def test_the_warning_of_a_file_has_its_time_in_the_zone_of_the_visitor(tmp_path: Path, monkeypatch) -> None:
+    async with running(tmp_path, "attic") as attic:
+        await put(attic, "letter", b"text")
+        warning = "The last whole version is from 2026-07-01 23:30 UTC: ralnode get letter"
+        described = replace(await attic.api.tree.describe("letter"), warning=warning)
+        monkeypatch.setattr(attic.api.tree, "describe", AsyncMock(return_value=described))
+        client = await page_of(attic)
+        client.cookies["ralnode-zone"] = "Asia/Tokyo|540"
+        assert "is from 2026-07-02 08:30:" in (await client.get("/files/letter")).text
