@@ -58,7 +58,7 @@ async def test_a_typed_time_is_read_in_the_zone_of_the_visitor(tmp_path: Path) -
         shown = (await client.get(f"/files/letters?at={tomorrow}&clock=09:00")).text
         assert f"{tomorrow} 09:00:00." in shown
         assert f'value="letters@{tomorrow}T19:00:00.000Z"' in shown
-        assert "Time in Pacific/Honolulu" in (await client.get("/files/letters?moments")).text
+        assert "time zone Pacific/Honolulu" in (await client.get("/files/letters?moments")).text
 
 
 @pytest.mark.slow
