@@ -26,7 +26,7 @@ atexit.register(report, "at-exit")
 entry()
 """
 UNUSED = (
-    "rich", "jinja2", "multiformats", "markdown_it", "segno", "PIL", "aiosqlite", "xml",
+    "rich", "jinja2", "multiformats", "markdown_it", "segno", "PIL", "aiosqlite", "xml", "chardet",
     "ralnode_gateway_ipfs.app", "ralnode_gateway_pinning.server", "ralnode_gateway_s3.app", "ralnode_gateway_webdav.app",
     "ralnode_command_mount.messages", "ralnode_watch.folder",
 )  # fmt: skip

@@ -7,6 +7,7 @@ and none of them can run scripts that reach the page. `link_views.py` uses the s
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -167,6 +168,10 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
     status, span, range_headers = range_response(spans, found.size_bytes)
     headers |= range_headers
     kind = shown or "application/octet-stream"
+    if shown == TEXT:
+        _data, encoding = await _read_beginning(found)
+        if encoding not in (None, "ascii"):  # a file that begins as ASCII usually goes on as UTF-8
+            kind = f"text/plain; charset={encoding}"
     if request.method == "HEAD":
         return Response(None, status, headers, kind)
     pieces = found.read(span.start, span.stop - span.start)
@@ -199,8 +204,17 @@ async def read_text(found: Reading) -> str:
     """Return the beginning of a text file for its preview, or "" if it is of another type or binary."""
     if found.kind != "file" or type_of(found.name) != TEXT:
         return ""
+    data, encoding = await _read_beginning(found)
+    return data.decode(encoding, "replace") if encoding else ""  # a browser takes many seconds to lay out noise
+
+
+async def _read_beginning(found: Reading) -> tuple[bytes, str | None]:
+    """Return the first bytes of a text file, and their encoding or None if they are binary."""
+    import chardet
+
     data = b"".join([piece async for piece in found.read(0, min(found.size_bytes, TEXT_BYTES_MAX))])
-    return "" if b"\0" in data else data.decode("utf-8", "replace")  # a browser takes many seconds to lay out noise
+    guess = await asyncio.to_thread(chardet.detect, data, encoding_era=chardet.EncodingEra.MODERN_WEB)
+    return data, guess["encoding"]
 
 
 async def _prefetch_first(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:

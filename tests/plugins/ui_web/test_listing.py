@@ -1,5 +1,6 @@
 """Everyday use of a listing without scripts: where a member starts, the search, the orders, the pages, and text."""
 
+import html
 import re
 import time
 from urllib.parse import quote
@@ -131,3 +132,19 @@ async def test_a_change_returns_to_the_page_and_the_row_where_it_was_made(house)
     (fields, *_) = forms_to("/actions/move", await admin.get(place))
     renamed = await admin.post("/actions/move", {**fields, "name": "tip"})
     assert renamed.headers["location"] == place.replace("top", "tip")
+
+
+async def test_text_is_shown_in_its_own_encoding(house):
+    text = "Grüße aus Köln, und à bientôt!\n"
+    files = {f"{name}.txt": text.encode(name) for name in ("latin-1", "utf-16", "utf-16-be", "utf-8", "utf-8-sig")}
+    files["cut.txt"] = (text + "€" * 30_000).encode()
+    for name, data in {**files, "noise.txt": bytes(range(256)), "ascii.txt": b"plain"}.items():
+        await house.put(f"texts/{name}", data)
+    admin = await page_of(house.node)
+    for place in ("/files/texts", await share(house.node, "texts")):
+        for name in files:
+            assert f'tabindex="0">{text}' in html.unescape((await admin.get(f"{place}/{name}")).text), name
+        assert "<pre" not in (await admin.get(f"{place}/noise.txt")).text
+    opened = await admin.get("/content/texts/latin-1.txt?show")
+    assert opened.body.decode(opened.headers["content-type"].removeprefix("text/plain; charset=")) == text
+    assert (await admin.get("/content/texts/ascii.txt?show")).headers["content-type"] == "text/plain; charset=utf-8"
