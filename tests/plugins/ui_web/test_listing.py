@@ -97,7 +97,7 @@ async def test_the_first_the_last_and_any_page_are_one_step_away(house):
     for place in ("/files/top", await share(house.node, "top")):
         second = await admin.get(f"{place}?order=size&page=2")
         assert names(await admin.get(href(second, "Last"))) == ["1.txt"]
-        assert names(await admin.get(href(second, "First")))[0] == "10.txt"
+        assert href(second, "First") == f"{place}?order=size"
         assert {"order": "size", "page": "2"} in forms_to(place, second)
     for number in range(7):
         await house.put(f"top/folder {number}/file")
