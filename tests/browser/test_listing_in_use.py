@@ -81,3 +81,12 @@ def test_black_and_white_both_stand_out_behind_a_transparent_picture(page, clust
     check("#viewer img")
     page.locator("#viewer .details").click()
     check(".preview")
+
+
+def test_cancelling_a_deletion_on_the_page_of_a_file_stays_there(page, cluster):
+    store(page, cluster, "cancelled", {"a.bin": b"a", "b.bin": b"b"})
+    page.get_by_role("link", name="b.bin").click()
+    page.get_by_role("link", name="Delete", exact=True).click()
+    page.get_by_role("link", name="Cancel", exact=True).click()
+    page.locator("#sheet").wait_for(state="hidden")
+    assert page.url.endswith("/b.bin")
