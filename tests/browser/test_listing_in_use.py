@@ -83,10 +83,13 @@ def test_black_and_white_both_stand_out_behind_a_transparent_picture(page, clust
     check(".preview")
 
 
-def test_cancelling_a_deletion_on_the_page_of_a_file_stays_there(page, cluster):
-    store(page, cluster, "cancelled", {"a.bin": b"a", "b.bin": b"b"})
-    page.get_by_role("link", name="b.bin").click()
+def test_the_page_of_a_file_stays_after_cancel_and_leads_to_its_row_after_delete(page, cluster):
+    store(page, cluster, "cancelled", {f"{number}.bin": b"x" for number in range(25)})
+    page.get_by_role("link", name="24.bin").click()
     page.get_by_role("link", name="Delete", exact=True).click()
     page.get_by_role("link", name="Cancel", exact=True).click()
     page.locator("#sheet").wait_for(state="hidden")
-    assert page.url.endswith("/b.bin")
+    assert page.url.endswith("/24.bin")
+    page.get_by_role("link", name="Delete", exact=True).click()
+    page.locator("#sheet .buttons button").click()
+    assert is_in_sight(page, page.get_by_label("Select 23.bin"))

@@ -122,7 +122,8 @@
       else if (isFilesPage || (isOthers && isSameVisitor)) {
         const isLate = number !== visitCount;
         if (!isLate) dialog.close();
-        if (!(body && (staysHere || isLate))) return arrive(page, answer.url, new URL(url).hash, isReturn, Boolean(body));
+        const { hash } = new URL(body?.get("back") ?? url, location.href); // fetch hides that of a redirect
+        if (!(body && (staysHere || isLate))) return arrive(page, answer.url, hash, isReturn, Boolean(body));
         showReports(page);
         await refresh(!isLate);
       } else if (dialogContent && !isSignIn) showDialog(dialogContent);
