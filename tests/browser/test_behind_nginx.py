@@ -155,7 +155,9 @@ def test_a_browser_signs_in_uploads_sees_changes_and_shares(proxy, secret, chrom
         page.fill("#password", PASSWORD)
         page.press("#password", "Enter")
         page.wait_for_url(f"{base}/files/nas")
-        assert [(cookie["secure"], cookie["path"]) for cookie in context.cookies()] == [(True, "/nas")]
+        assert [(cookie["secure"], cookie["path"]) for cookie in context.cookies() if cookie["httpOnly"]] == [
+            (True, "/nas")
+        ]
 
         assert proxy.ask("PUT", "/dav/nas/live.txt", b"new", sign_in("laptop", secret)).status == 201
         page.locator('a[href="/nas/files/nas/live.txt"]').first.wait_for()
@@ -169,7 +171,7 @@ def test_a_browser_signs_in_uploads_sees_changes_and_shares(proxy, secret, chrom
         link = page.locator(".secret").inner_text()
         page.get_by_role("button", name="Sign out").click()
         page.wait_for_url(f"{base}/sign-in")
-        assert context.cookies() == []
+        assert [cookie["name"] for cookie in context.cookies()] == ["ralnode-zone"]
 
         page.goto(link)
         page.get_by_role("link", name="large.bin").first.wait_for()

@@ -129,7 +129,8 @@ def scene(browser, watch, demo, tmp_path):
         page.click("main button")
         page.wait_for_selector("#add-folder", state="attached")
         assert page.evaluate("crypto.subtle === undefined")
-        (cookie,) = context.cookies()  # its name has the node's port, which real machines have in common
+        # The name of the sign-in's cookie has the node's port, which real machines have in common.
+        (cookie,) = [each for each in context.cookies() if each["httpOnly"]]
         context.add_cookies([{**cookie, "name": f"ralnode-{new.ports.page}"}])
         made = Scene(demo, relay, page, tmp_path)
         wait_for(lambda: made.get(new, "/api/v1/files/ann").ok)
