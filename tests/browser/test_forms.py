@@ -86,6 +86,9 @@ class Visitor:
         assert returned.locator("[aria-invalid]").get_attribute("name") == wrong
         field_box, problem_box = returned.locator("[aria-invalid]").bounding_box(), problem.bounding_box()
         assert 0 < problem_box["y"] - field_box["y"] < 250
+        self.page.wait_for_function(
+            "() => document.getElementById('problem').getBoundingClientRect().top < innerHeight"
+        )
         assert returned.evaluate(CHOICES).items() >= choices.items()
         assert all(text.startswith("failed sign-in") for _, text in set(self._actions()) - set(before))
 

@@ -126,6 +126,17 @@ def test_every_failure_is_listed_with_its_reason_and_can_be_retried(person, clus
     assert_arrived(page, paths)
 
 
+def test_an_admin_gets_one_button_for_a_full_quota_and_no_command(page, cluster, tmp_path):
+    cluster.first.client.command("set", {"path": "tight", "settings": {"quota_bytes": 100_000}, "create": True})
+    page.goto(f"{cluster.address}/files/tight")
+    page.set_input_files("#add-files", photos(tmp_path, 3, 200_000))
+    page.get_by_text("0 added, 3 failed").wait_for()
+    assert "ralnode" not in page.inner_text("#tray")
+    page.screenshot(path=tmp_path / "quota.png")
+    page.get_by_text("Change the quota").click()
+    page.wait_for_selector("h1:text('Settings of tight')")
+
+
 def test_uploads_wait_for_a_new_sign_in_and_name_a_file_that_has_gone(person, tmp_path):
     page, paths = person("ann", PHONE), photos(tmp_path, 2, 1000)
     page.context.clear_cookies()

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from unicodedata import normalize
 
 from ralnode.api import Condition, NodeApi, PoolTree, RalnodeError, RefusedError, numbered_paths
+from ralnode.api.errors import for_people
 from ralnode.api.tree_answers import RemovedAnswer
 from ralnode.text.policy_text import undo_sentence
 from ralnode.util.folders import is_within, joined
@@ -131,7 +132,7 @@ async def apply_each(
         except RalnodeError as error:
             if not count:
                 raise
-            reason = sentence(error.without_outcome)
+            reason = sentence(for_people(error).without_outcome)
             done = f"{verb} only {count:,} of {len(names):,}{where}: {listed(names[:count])}"
             return Outcome(f"{done}. Stopped at {name}: {reason} Left to do: {listed(names[count:])}", error)
         finally:

@@ -133,8 +133,11 @@ def redacted(request: Request, error: RalnodeError) -> RalnodeError:
     Only programs get the advice to run a command.
     """
     grant: Grant = request.state.who.grant
-    is_program = request.state.who.by_token or request.url.path.startswith("/api/")
-    return grant.redact(error if is_program else for_people(error))
+    return grant.redact(error if _is_from_program(request) else for_people(error))
+
+
+def _is_from_program(request: Request) -> bool:
+    return request.state.who.by_token or request.url.path.startswith("/api/")
 
 
 def node_of(request: Request) -> NodeApi:
@@ -243,10 +246,10 @@ class Replies:
     def error_reply(self, request: Request, error_reply: ErrorReply) -> Response:
         log_refusal(error_reply.status, error_reply.text)
         headers = {**NO_STORE, **(error_reply.headers or {})}
-        remedies = error_reply.remedies if request.state.who.is_admin else ()
+        remedies = error_reply.remedies if request.state.who.is_admin and not _is_from_program(request) else ()
         if wants_json(request):
             table = {"error": error_reply.text, "class": error_reply.kind, "exit_code": error_reply.exit_code}
-            return as_json(table, error_reply.status, headers)
+            return as_json(table | ({"remedies": remedies} if remedies else {}), error_reply.status, headers)
         answer = self.page(
             request, "message.html", error_reply.status, status=error_reply.status, title=error_reply.title,
             text=sentence(error_reply.text), level="error", links=error_reply.links, retry=error_reply.retry,

@@ -27,7 +27,8 @@ def percent(part: float, whole: float) -> int:
 
 def sentence(text: str) -> str:
     """Turn an error message into a sentence, with a capital letter and a full stop."""
-    first = text[:1] if "/" in text.partition(" ")[0] else text[:1].upper()  # a path keeps its case
+    is_path = re.match(r"\S*[/.]\w", text) is not None
+    first = text[:1] if is_path else text[:1].upper()
     return rezoned(f"{first}{text[1:]}{'' if text.endswith(('.', '?')) else '.'}")
 
 

@@ -11,7 +11,6 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.access.passwords import PASSWORD_CHARS_MIN
-from ralnode.access.users import FOLDERS_MAX
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, UsageError
 from ralnode.api.errors import concerning
 from ralnode.api.finding import FolderSize
@@ -116,7 +115,7 @@ async def _question_new_folders(request: Request, folders: Sequence[str]) -> Non
     form, tree = request.state.form, node_of(request).tree
     if not is_ticked(form, "ask") or is_ticked(form, "new_folders"):
         return
-    for folder in folders[:FOLDERS_MAX]:  # the node refuses more
+    for folder in dict.fromkeys(folders):
         if not await tree.is_folder(await tree.resolve(folder.strip("/"))):
             raise UsageError(f"there is no folder {folder!r}. Nothing was changed. Correct it, or tick the box below")
 

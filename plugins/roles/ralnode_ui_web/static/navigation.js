@@ -103,6 +103,7 @@
     scrollTo(0, isReturn ? history.state?.scrollY ?? 0 : 0);
     main.focus({ preventScroll: true });
     if (!isReturn) document.getElementById(decodeURIComponent(hash.slice(1)))?.scrollIntoView();
+    main.querySelector("[aria-invalid], #problem")?.focus();
   };
 
   // A change is never aborted, because its report would be lost. If the visitor has moved on meanwhile, only the report is shown.

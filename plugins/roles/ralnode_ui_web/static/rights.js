@@ -79,5 +79,5 @@
   const typed = document.getElementById("typed-rights");
   typed.open = Boolean(typed.querySelector(".problem"));
   showChosen();
-  open("");
+  open("").then(() => document.getElementById("problem")?.scrollIntoView({ block: "center" })); // the picker has pushed it down
 })();

@@ -67,6 +67,7 @@
   fold.className = "tool";
   const resendNote = make("li", "The pool has changed machines or restarted. Files that it lacks are sent again.");
   const pickerNote = make("li", "The browser's folder picker leaves out empty folders. To keep them, drag the folder onto this page.");
+  const remedyLine = make("li", "", "buttons");
   const cancelAll = button("Cancel", "Cancel the upload", () => cancel());
   cancelAll.className = "tool";
   summary.append(summed, fold);
@@ -81,6 +82,7 @@
     const ended = done + failures.size + cancelled;
     if (!summary.isConnected) list.prepend(summary);
     showInSummary(retryAll, failures.size > 1);
+    if (!failures.size) remedyLine.remove();
     showInSummary(cancelAll, ended < files);
     showInSummary(whole, ended < files);
     whole.max = Math.max(1, bytes);
@@ -144,7 +146,14 @@
     sum();
   };
 
-  const showEnd = (upload, { problem, note, name }) => {
+  // The pages on which an admin can make room stand once for all refused files.
+  const showRemedies = (remedies) => {
+    const linkTo = ([path, label]) => Object.assign(make("a", label, "button"), { href: tray.parentNode.dataset.rootUrl + path.slice(1) });
+    remedyLine.replaceChildren(...remedies.map(linkTo));
+    summary.after(remedyLine);
+  };
+
+  const showEnd = (upload, { problem, remedies, note, name }) => {
     const { line } = upload;
     line.remove();
     if (!problem) report("over", [upload]);
@@ -161,6 +170,7 @@
       const again = button("Retry", "Retry " + pathOf(upload), () => retry([upload]));
       line.replaceChildren(line.firstChild, again, make("span", sentence(problem), "failed"));
       list.insertBefore(line, list.querySelector(".renamed"));
+      if (remedies) showRemedies(remedies);
     } else {
       total.done++;
       arrived.add(name);
@@ -369,7 +379,7 @@
       } else if (!(answer.wasQueued && [0, 503].includes(status))) {
         const isTemporary = answer.mayRetry || upload.distrustsCheckpoint || [0, 408, 429, 500, 502, 503, 504].includes(status);
         const mayBeRename = status === 403 && !refusals++; // the rights may have moved just now
-        if (!(isTemporary || mayBeRename) || ++upload.setbacks === SETBACKS_MAX) return { problem: reasonOf(answer) };
+        if (!(isTemporary || mayBeRename) || ++upload.setbacks === SETBACKS_MAX) return { problem: reasonOf(answer), remedies: answer.remedies };
         showPause(upload, `${sentence(reasonOf(answer))} Trying again.`);
       }
     }
