@@ -67,6 +67,7 @@ class Visitor:
             elif control.evaluate("each => each.tagName") == "SELECT":
                 control.select_option(value)
             else:
+                control.evaluate("each => each.value = ''")  # in Firefox, `fill` appends to a number
                 control.fill(value)
         self.page.evaluate("document.querySelector('.problem')?.remove()")
         return form, pressed
