@@ -37,7 +37,7 @@ PAGE = (
     ),
     (VIEWERS, "GET", "/api/v1/plan /api/v1/events /api/v1/usage /api/v1/why/{path}"),
     (VIEWERS | {"metrics token"}, "GET", "/metrics"),
-    (WRITERS, "GET", "/pick /pick/{path}"),
+    (WRITERS, "GET", "/pick /pick/{path} /progress"),
     (WRITERS, "POST", "/files /files/{path}"),
     (WRITERS | {"add token"}, "GET PUT", "/actions/upload /api/v1/upload"),
     (WRITERS | {"add token"}, "POST", "/actions/upload"),
