@@ -101,7 +101,10 @@ class Visitor:
     def send(self, button, report, *, events=1, reloads=True, **values):
         """Send a form that acts, and return the secret of its result, if any."""
         before = self._actions()
-        self._fill(button, values)[1].click()
+        _, pressed = self._fill(button, values)
+        pressed.evaluate("each => each.dataset.pressed = ''")
+        pressed.click()
+        self.page.wait_for_selector("[data-pressed]", state="hidden")
         self.page.wait_for_selector(f":is(.flashes, main):has-text('{report}')")
         secrets = self.page.locator(".secret").all_inner_texts()
         assert self.page.locator(".problem:visible").count() == 0
