@@ -20,6 +20,7 @@ def add_user(page, address, name):
     else:
         page.click("#typed-rights summary")
         page.fill("#write", f"home/{name}")
+        page.check("[name=new_folders]")
     page.click("text=Add user")
     page.wait_for_selector(f"text=Added the user {name}")
 

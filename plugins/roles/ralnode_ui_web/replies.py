@@ -130,14 +130,14 @@ def _remedies_of(error: RalnodeError) -> tuple[tuple[str, str], ...]:
 def redacted(request: Request, error: RalnodeError) -> RalnodeError:
     """Return an error as the sender of this request may see it. Pass every error through this before showing it.
 
-    Only programs get the advice to run a command.
+    Only programs and downloads get the advice to run a command, such as the one that saves a lost file's last version.
     """
     grant: Grant = request.state.who.grant
     return grant.redact(error if _is_from_program(request) else for_people(error))
 
 
 def _is_from_program(request: Request) -> bool:
-    return request.state.who.by_token or request.url.path.startswith("/api/")
+    return request.state.who.by_token or request.url.path.startswith(("/api/", "/content/"))
 
 
 def node_of(request: Request) -> NodeApi:
