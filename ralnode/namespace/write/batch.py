@@ -342,6 +342,7 @@ class WriteBatch:
     def move_without_history(self, old: str, new: str, effect: MoveEffect | None = None) -> None:
         """Move a path, and erase its earlier versions and trash, also under former names. The moved files stay."""
         check_movable(self.table, old, new)
+        self.endings.erase_folders(old)
         self._choose_versions(old, self._shown_twins(old))
         self.move(old, new, effect=replace(effect or MoveEffect(old, new), takes_history=False))
         self.endings.blank(f"{_CHOSEN_TO_ERASE} AND +r.ended < {NEVER}", {})

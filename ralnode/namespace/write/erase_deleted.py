@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from ralnode.namespace.model.encodings import HELD_UNINDEXED
-from ralnode.namespace.model.rows import Kind
+from ralnode.namespace.model.rows import NEVER, Kind
 from ralnode.namespace.query.deleted_files import deleted_files
 from ralnode.namespace.renames.followed_rows import LEADS_IN, PRESENT_PATH, with_followed
 from ralnode.namespace.write import lineage
@@ -31,7 +31,8 @@ class Erased(NamedTuple):
 def erase_deleted(batch: WriteBatch, path: str, deleted_ms: int) -> Erased:
     """Erase what had been deleted at and below a path by `deleted_ms`. Change nothing if none of it is left."""
     table = batch.table
-    files = [file for file in deleted_files(table, path) if file.deleted_ms <= deleted_ms]
+    all_files = list(deleted_files(table, path))
+    files = [file for file in all_files if file.deleted_ms <= deleted_ms]
     # An earlier file of this very name is another item.
     since_ms = max((file.deleted_ms for file in files if file.path == path and file.deleted_ms < deleted_ms), default=0)
     where, values = with_followed(table, path)
@@ -45,7 +46,9 @@ def erase_deleted(batch: WriteBatch, path: str, deleted_ms: int) -> Erased:
 
     file_count = len({file.path for file in files if lineage.is_chosen(table, file.key)})
     is_file = any(file.path == path and file.deleted_ms == deleted_ms for file in files)
-    folder_count = 0 if is_file else batch.endings.erase_folders(path, deleted_ms)
+    # `rm -r` deletes a folder after its files, whose time the item has.
+    is_latest = bool(files) and len(files) == len(all_files) and not table.exists(path)
+    folder_count = 0 if is_file else batch.endings.erase_folders(path, NEVER if is_latest else deleted_ms)
     if not file_count:
         return Erased(0, 0, kept_count, folder_count)
     size_bytes = table.number(
