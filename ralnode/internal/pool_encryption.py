@@ -113,7 +113,7 @@ def confirm_plain_disk(code: JoinCode, *, may_ask: bool) -> bool:
         return True
     if code.addresses:
         raise UnavailableError(
-            "no member accepts this join code at its addresses, so it is unknown whether the pool has encrypted disks. "
+            "no member has answered and accepted this join code, so it is unknown whether the pool has encrypted disks. "
             "Nothing was changed. Switch on the machine that made the code and check its firewall, or get a new code "
             "with `ralnode invite`. To join anyway, add --no-encrypt, or for a container RALNODE_NO_ENCRYPT=1"
         )
