@@ -49,7 +49,11 @@ def concerning(parameter: str) -> Iterator[None]:
 
 def without_commands(message: str) -> str:
     """Return a message without its advice to run a command, for readers who have no command line."""
-    start = max(0, message.rfind(". Nothing was "))  # a file's name, which comes before, may look like advice
+    start = message.rfind(". Nothing was ")  # a file's name, which comes before, may look like advice
+    if start < 0:
+        if "ralnode " not in message:
+            return message
+        start = 0
     advice = _COMMAND_MENTION.sub("", message[start:])
     return message[:start] + _COMMAND_ADVICE.split(advice)[0]
 

@@ -132,9 +132,18 @@ async def test_a_taken_name_is_replaced_by_a_button_and_a_confirmation(house, pa
     refusal = await browser.post("/actions/move", {"path": "own/a", "name": "b", "confirmed": "yes", "ask": "yes"})
     assert '<button class="quiet" name="replaces" value="yes">' in refusal.text
     question = await browser.post("/actions/move", forms_to("/actions/move", refusal)[0] | {"replaces": "yes"})
-    assert "Moves own/b (5 B) to the trash" in question.text and (await browser.get("/content/own/b")).text == "own/b"
+    assert "becomes an earlier version" in question.text and (await browser.get("/content/own/b")).text == "own/b"
     await browser.post("/actions/move", forms_to("/actions/move", question)[0])
     assert (await browser.get("/content/own/b")).text == "own/a"
+    assert (await browser.get("/files/own/b")).text.count("Bring back") >= 1
+
+
+async def test_a_folder_is_never_merged_in_the_name_of_replacing_it(house, parent):
+    await house.put("other/a")
+    fields = {"path": "other", "name": "own", "confirmed": "yes"}
+    assert 'name="replaces"' not in (await parent.post("/actions/move", fields)).text
+    assert (await parent.post("/actions/move", fields | {"replaces": "yes"})).status == 409
+    assert (await parent.get("/content/own/a")).text == "own/a"
 
 
 async def test_a_full_quota_offers_buttons_to_an_admin_and_commands_to_a_program(house, parent):
@@ -184,6 +193,7 @@ async def test_a_capacity_that_nobody_has_edited_stays(house, parent):
         ("a. Nothing was changed. Add a disk, or say --one-copy", "a. Nothing was changed. Add a disk"),
         ("a. Nothing was changed. It holds 3 MB; `ralnode rm --trash` frees it", "a. Nothing was changed. It holds 3 MB"),
         ("a. Nothing was changed. Raise that with `ralnode capacity`", "a. Nothing was changed. Raise that"),
+        ("no file is called 'Mr. Smith --final (--old)'", "no file is called 'Mr. Smith --final (--old)'"),
         ("Dr. Who --old (--new) is there. Nothing was changed", "Dr. Who --old (--new) is there. Nothing was changed"),
     ],
 )  # fmt: skip

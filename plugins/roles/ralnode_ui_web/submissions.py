@@ -23,6 +23,7 @@ from ralnode_ui_web.replies import RESULT_HEADER, ErrorReply, Replies, go_to
 from ralnode_ui_web.sessions import Flash, Session
 
 _SENT_BEFORE = "This form had been sent before, so nothing was done again."
+_FAILED_BEFORE = "This form had been sent before, and was not tried again. Open it anew if its change is missing."
 
 
 class _Submission:
@@ -115,7 +116,7 @@ class Submissions:
 
     def _late_answer(self, request: Request, address: str) -> Response:
         if not address:
-            return self._replies.error_reply(request, ErrorReply(409, _SENT_BEFORE))
+            return self._replies.error_reply(request, ErrorReply(409, _FAILED_BEFORE))
         request.state.who.flash(_SENT_BEFORE)
         return go_to(address)
 

@@ -418,7 +418,8 @@ class _NewFile(NamedTuple):
 def check_rename(table: Table, old: str, new: str, *, replaces: bool) -> None:
     """Raise RefusedError if the new path is taken or lies in the old one, and NotFoundError if the old one is missing."""
     if not replaces and table.exists(new):
-        with concerning("replaces"):
+        are_files = table.kind_at(old) is table.kind_at(new) is Kind.FILE  # folders would be merged
+        with concerning("replaces" if are_files else ""):
             raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
     check_movable(table, old, new)
 
