@@ -18,7 +18,7 @@
   const failures = new Set();
   const recent = new Set(); // the finished uploads that a successor must check
   const checks = new Set(); // the finished uploads whose check is waiting or running
-  const total = { round: 0, files: 0, done: 0, renamed: 0, cancelled: 0, bytes: 0, sent: 0, lost: 0, startedAt: 0 }; // `round` grows at each reset
+  const total = { round: 0, files: 0, done: 0, renamed: 0, cancelled: 0, unsure: 0, bytes: 0, sent: 0, lost: 0, startedAt: 0 }; // `round` grows at each reset
   const measured = new Set(); // the uploads that are part of `total.bytes`; `total.lost` has what they sent in vain
   const arrived = new Set(); // the stored paths of this round
   let busy = 0;
@@ -78,7 +78,7 @@
   };
 
   const sum = () => {
-    const { files, done, renamed, cancelled, bytes, sent } = total;
+    const { files, done, renamed, cancelled, unsure, bytes, sent } = total;
     const ended = done + failures.size + cancelled;
     if (!summary.isConnected) list.prepend(summary);
     showInSummary(retryAll, failures.size > 1);
@@ -94,7 +94,8 @@
     const added = `${done.toLocaleString()} added${renamed ? `, ${renamed} under a new name` : ""}${failed}`;
     const adding = `Adding ${ended + 1} of ${files.toLocaleString()}: ${size(sent)} of ${size(bytes)}${left}${failed}`;
     const checking = `Checking that the latest files are still there${failed}`;
-    const outcome = cancelled ? `Cancelled: ${added}, ${cancelled.toLocaleString()} not added` : added;
+    const doubt = unsure ? `, ${unsure} not known` : "";
+    const outcome = cancelled ? `Cancelled: ${added}, ${(cancelled - unsure).toLocaleString()} not added${doubt}` : added;
     const afterwards = checks.size ? checking : outcome;
     summed.textContent = ended < files ? adding : afterwards;
     summary.classList.toggle("done", done === files && !checks.size);
@@ -190,6 +191,7 @@
       total.sent -= upload.sent;
     }
     total.cancelled += uploads.length;
+    total.unsure += uploads.filter((upload) => upload.isUnsure).length;
     report("cancelled", uploads);
     sum();
   };
@@ -415,6 +417,7 @@
     for (const upload of running) {
       if (checks.has(upload) || upload.isCancelled) continue;
       upload.isCancelled = true;
+      showPause(upload, "Cancelling…");
       upload.interrupt?.();
     }
   };
@@ -540,7 +543,7 @@
     const paths = new Set(found.map(fullPathOf));
     for (const upload of [...failures].filter((each) => paths.has(fullPathOf(each)))) discard(upload);
     if (!busy) {
-      Object.assign(total, { round: total.round + 1, files: failures.size, done: 0, renamed: 0, cancelled: 0 });
+      Object.assign(total, { round: total.round + 1, files: failures.size, done: 0, renamed: 0, cancelled: 0, unsure: 0 });
       arrived.clear();
       list.replaceChildren(...[...failures].map((upload) => upload.line));
     }
