@@ -172,6 +172,9 @@ async def test_a_mistyped_folder_is_questioned_until_it_is_called_new(house, par
         assert refused_field(await parent.post(action, form)) == wrong and not await house.tree.is_folder(typed[wrong])
         assert (await parent.post(action, form | {box: "yes"})).status == 303
     assert await house.tree.is_folder("onw")
+    teen = await house.sign_in("teen")
+    refusal = await teen.post("/account/keys", {"name": "a", "scope": "write", "folder": "nwo", "ask": "yes"})
+    assert "You have no folder" in refusal.text
 
 
 async def test_a_capacity_that_nobody_has_edited_stays(house, parent):

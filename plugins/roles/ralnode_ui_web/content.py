@@ -51,6 +51,8 @@ viewer's own sandbox.
 _NAME_CHARS_MAX: Final = 200
 _NOT_IN_NAMES: Final = re.compile(r'[\x00-\x1f\x7f/\\:*?"<>|\u200e\u200f\u202a-\u202e\u2066-\u2069]')
 """Characters that file systems reject, and bidirectional marks that could disguise a name such as `gpj.exe`."""
+_CHARSETS: Final = {"utf-16-le": "utf-16le", "utf-16-be": "utf-16be", "utf-8-sig": "utf-8"}
+"""The browsers' names of the encodings that Python calls otherwise."""
 
 
 class _Download(StreamingResponse):
@@ -170,8 +172,8 @@ async def send_file(request: Request, found: Reading, tag: str = "") -> Response
     kind = shown or "application/octet-stream"
     if shown == TEXT:
         _data, encoding = await _read_beginning(found)
-        if encoding not in (None, "ascii"):  # a file that begins as ASCII usually goes on as UTF-8
-            kind = f"text/plain; charset={encoding}"
+        if encoding and encoding != "ascii":  # a file that begins as ASCII usually goes on as UTF-8
+            kind = f"text/plain; charset={_CHARSETS.get(encoding.lower(), encoding)}"
     if request.method == "HEAD":
         return Response(None, status, headers, kind)
     pieces = found.read(span.start, span.stop - span.start)

@@ -82,7 +82,7 @@ async def _check_folder(request: Request, scope: str, folder: str) -> None:
     form, who, tree = request.state.form, request.state.who, node_of(request).tree
     if not folder or await tree.is_folder(await tree.resolve(folder)):
         return
-    if not who.is_admin and scope == "read":
+    if not who.is_admin and (scope == "read" or not who.may_write_in(folder)):
         raise UsageError(f"you have no folder {folder!r}. Nothing was changed")
     if is_ticked(form, "ask") and not is_ticked(form, "new_folder"):
         raise UsageError(f"there is no folder {folder!r}. Nothing was changed. Correct it, or tick the box below")

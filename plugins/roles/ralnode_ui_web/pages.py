@@ -55,7 +55,7 @@ class Headline:
         self.details = " ".join([status.details, *causes(status)]).strip()
         self.unlisted_details = without_findings(status, status.details)
         """The details for the overview, which lists causes and findings under "Needs attention"."""
-        self.spoken = status.sentence.partition(":")[0].replace("`", "")
+        self.spoken = rezoned(status.sentence).partition(": ")[0].replace("`", "")
         """The sentence without changing figures, for screen readers."""
         self.health = health.value
         self.help_subject = subject_of(status)

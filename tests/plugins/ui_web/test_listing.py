@@ -147,4 +147,5 @@ async def test_text_is_shown_in_its_own_encoding(house):
         assert "<pre" not in (await admin.get(f"{place}/noise.txt")).text
     opened = await admin.get("/content/texts/latin-1.txt?show")
     assert opened.body.decode(opened.headers["content-type"].removeprefix("text/plain; charset=")) == text
+    assert (await admin.get("/content/texts/utf-16-be.txt?show")).headers["content-type"].endswith("=utf-16be")
     assert (await admin.get("/content/texts/ascii.txt?show")).headers["content-type"] == "text/plain; charset=utf-8"
