@@ -226,7 +226,7 @@ async def check_room(node: ControlAccess, room_bytes: int, *, one_copy: bool) ->
     reason, is_one_left = await find_shortfall(engine, engine.me.id, room_bytes, draining, one_copy=one_copy)
     if reason and not (one_copy and is_one_left):
         way = ", or say --one-copy" if is_one_left else ""
-        raise RefusedError(f"{reason}. Nothing was changed. Add a machine or a disk{way}")
+        raise RefusedError(f"{reason}. Add a machine or a disk{way}. Nothing was changed")
 
 
 async def find_shortfall(
