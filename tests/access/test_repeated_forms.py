@@ -75,6 +75,22 @@ async def test_a_secret_waits_only_for_its_own_browser_and_only_for_a_moment(hou
     assert len((await house.run("link_list"))["links"]) == 2
 
 
+async def test_a_late_repetition_of_a_refused_form_does_not_read_as_a_success(parent, monkeypatch):
+    monkeypatch.setattr("ralnode_ui_web.submissions.ANSWER_SECONDS", 0)
+    form = await filled(parent, "/account/links", "/account/links", path="onw")
+    assert (await parent.post("/account/links", form)).status == 404
+    late = await parent.post("/account/links", form)
+    assert late.status == 409 and "Open it anew" in late.text
+
+
+async def test_only_the_latest_forms_are_remembered(house, parent, monkeypatch):
+    monkeypatch.setattr("ralnode_ui_web.submissions.SUBMISSIONS_MAX", 1)
+    form = await filled(parent, "/account/links", "/account/links")
+    for path in ("own/a", "own/b", "own/b", "own/a"):
+        await parent.post("/account/links", form | {"path": path})
+    assert sorted(each["path"] for each in (await house.run("link_list"))["links"]) == ["own/a", "own/a", "own/b"]
+
+
 async def test_a_second_tap_gets_the_report_that_the_first_has_taken(parent):
     form = await filled(parent, "/account/users", "/account/users", **NEW_USER)
     for _ in range(2):
@@ -172,6 +188,8 @@ async def test_a_mistyped_folder_is_questioned_until_it_is_called_new(house, par
         assert refused_field(await parent.post(action, form)) == wrong and not await house.tree.is_folder(typed[wrong])
         assert (await parent.post(action, form | {box: "yes"})).status == 303
     assert await house.tree.is_folder("onw")
+    of_a_file = {"name": "a", "scope": "write", "folder": "own/a", "ask": "yes", "new_folder": "yes"}
+    assert refused_field(await parent.post("/account/keys", of_a_file)) == "folder"
     teen = await house.sign_in("teen")
     refusal = await teen.post("/account/keys", {"name": "a", "scope": "write", "folder": "nwo", "ask": "yes"})
     assert "You have no folder" in refusal.text

@@ -6,6 +6,7 @@ The node stores the keys, through its `token` command. The page shows a new secr
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from operator import itemgetter
 from typing import Any, Final
 
@@ -14,7 +15,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.access.user_names import key_prefix
-from ralnode.api import RalnodeError, UsageError
+from ralnode.api import NotFoundError, RalnodeError, UsageError
 from ralnode.api.errors import concerning
 from ralnode_ui_web.actions import is_ticked
 from ralnode_ui_web.replies import Views, as_result, form_route, node_of
@@ -84,5 +85,10 @@ async def _check_folder(request: Request, scope: str, folder: str) -> None:
         return
     if not who.is_admin and (scope == "read" or not who.may_write_in(folder)):
         raise UsageError(f"you have no folder {folder!r}. Nothing was changed")
-    if is_ticked(form, "ask") and not is_ticked(form, "new_folder"):
+    if not is_ticked(form, "ask"):
+        return
+    with suppress(NotFoundError):
+        await tree.stat(await tree.resolve(folder))
+        raise UsageError(f"{folder} is a file, and a key is for a folder. Nothing was changed")
+    if not is_ticked(form, "new_folder"):
         raise UsageError(f"there is no folder {folder!r}. Nothing was changed. Correct it, or tick the box below")

@@ -266,6 +266,11 @@ def test_install_asks_a_person_and_refuses_a_script_if_no_member_answers(machine
     machine.run(*line, "--no-encrypt")
 
 
+def test_install_warns_a_script_whose_code_has_no_address(machine, encrypted_member):
+    code = JoinCode(bytes(32)).encode()
+    assert "No member has answered" in machine.run("install", "--disk", machine.place, "--join", code)
+
+
 @pytest.mark.parametrize(
     ("is_pool_encrypted", "options", "is_encrypted"),
     [(True, ["--yes"], True), (True, ["--no-encrypt"], False), (False, ["--yes"], False)],
