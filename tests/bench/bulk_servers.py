@@ -98,10 +98,18 @@ class Servers:
 class BulkPool:
     """A pool of ralnode. With `twin`, its nodes have the keys of that pool, so that both place each file alike."""
 
-    def __init__(self, program: Sequence[str], folder: Path, capacity_bytes: int, twin: BulkPool | None = None) -> None:
+    def __init__(
+        self,
+        program: Sequence[str],
+        folder: Path,
+        capacity_bytes: int,
+        twin: BulkPool | None = None,
+        *,
+        has_page: bool = False,
+    ) -> None:
         self.program = program
         self.folder = folder
-        self.gateways = GatewayPool(folder, MACHINE_COUNT, capacity_bytes, program=program)
+        self.gateways = GatewayPool(folder, MACHINE_COUNT, capacity_bytes, program=program, has_page=has_page)
         self.nodes = self.gateways.nodes
         self.servers = Servers(self._node_pids, self._has_copies)
         self._mount_count = 0
@@ -164,15 +172,15 @@ class Share:
     def _transfer(self, measure: Callable[[Callable[[], object]], Cost], command: str, source: Path) -> Cost:
         """Run a command of smbclient. The time is the one that it reports, which leaves out its connecting."""
         outputs = []
-        before = self._samba_cpu_seconds()
+        before = self.samba_cpu_seconds()
         cost = measure(lambda: outputs.append(self.samba.run("share", "root", command)))
         rate = re.search(r"\(average ([\d.]+) (?:kb/s|kB/s|KiloBytes/sec)\)", outputs[0])
         assert rate and "NT_STATUS" not in outputs[0], outputs[0]
         time.sleep(_QUIET_SECONDS / 4)  # the connection's smbd ends
         wall_seconds = source.stat().st_size / 1024 / float(rate[1])
-        return Cost(wall_seconds, cost.cpu_seconds + self._samba_cpu_seconds() - before)
+        return Cost(wall_seconds, cost.cpu_seconds + self.samba_cpu_seconds() - before)
 
-    def _samba_cpu_seconds(self) -> float:
+    def samba_cpu_seconds(self) -> float:
         """Return the CPU time of the first smbd, and of its children that have ended."""
         fields = Path(f"/proc/{self.samba.process.pid}/stat").read_text().rpartition(")")[2].split()
         return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")

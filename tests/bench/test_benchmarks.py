@@ -57,7 +57,7 @@ def run_small(script, folder):
     ids=lambda script: script.stem,
 )
 def test_the_benchmark_runs_and_prints_figures(script, tmp_path):
-    if script.stem in ("bench_answers", "bench_release", "bench_release_pool"):
+    if script.stem in ("bench_answers", "bench_everyday", "bench_release", "bench_release_pool"):
         release(RELEASES[-1])  # only this process can leave the private network to install it
     if script.stem == "bench_bulk":
         release(V0_6)

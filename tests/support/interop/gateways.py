@@ -30,7 +30,7 @@ known_peers = [{peers}]
 join_code = "{code}"
 [use]
 discovery = ["static"]
-ui = []
+ui = {ui}
 gateway = ["s3", "webdav"]
 [gateway.webdav]
 port = {webdav_port}
@@ -52,6 +52,7 @@ class GatewayPool:
         certificate: tuple[Path, Path] | None = None,
         *,
         program: Sequence[str] = SOURCE,
+        has_page: bool = False,
     ) -> None:
         self.urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
         self.tls_urls = [f"https://127.0.0.1:{free_port()}" for _ in range(count)]
@@ -61,6 +62,7 @@ class GatewayPool:
         self.secret = ""
         """Of the key `all`."""
         self._certificate = certificate
+        self._ui = ["web"] if has_page else []
 
     def __enter__(self) -> GatewayPool:
         code, group = JoinCode(secrets.token_bytes(32)).encode(), f"doors-{secrets.token_hex(4)}"
@@ -70,7 +72,7 @@ class GatewayPool:
             node.configure(
                 CONFIG.format(
                     name=node.name, group=group, data=node.folder / "data", capacity=self._capacity_bytes, ports=ports[at],
-                    peers=f'"127.0.0.1:{ports[0].transport}"' if at else "", code=code, tls=tls,
+                    peers=f'"127.0.0.1:{ports[0].transport}"' if at else "", code=code, tls=tls, ui=self._ui,
                     port=self.urls[at].rpartition(":")[2], tls_port=self.tls_urls[at].rpartition(":")[2],
                     webdav_port=self.webdav_urls[at].rpartition(":")[2],
                 )
