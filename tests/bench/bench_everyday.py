@@ -181,7 +181,7 @@ def zipping(side, source, _dice):
 
 def getting(side, source, _dice):
     side.command("add", source)
-    return partial(side.command, "get", source.name, side.pool.folder / source.name)
+    return partial(side.command, "get", source.name, "-o", side.pool.folder)
 
 
 def adding_again(side, source, _dice):
