@@ -103,7 +103,8 @@ def test_the_second_machine_has_synced_the_blocks_of_an_answered_write_and_knows
 @pytest.mark.parametrize("folder", ["plain", "safe"])
 def test_an_answered_change_of_a_name_is_on_the_disks(pool, folder):
     path, _ = pool.put(folder)
-    steps = {"mv {0} {0}-new": ["-new"], "rm {0}-new": [], "mkdir {0}": [""], "ln -s a {0}-link": ["", "-link"]}
+    remove = "rm {0}-new" if folder == "safe" else "rm {0}-new; sync plain"
+    steps = {"mv {0} {0}-new": ["-new"], remove: [], "mkdir {0}": [""], "ln -s a {0}-link": ["", "-link"]}
     for script, endings in steps.items():
         with with_fewest_syncs(pool.members, partial(pool.shell, script.format(path))):
             for disk in promised_disks(pool, folder):

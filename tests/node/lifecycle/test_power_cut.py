@@ -3,6 +3,7 @@
 import os
 import stat
 import subprocess
+import sys
 import tempfile
 from contextlib import closing
 from pathlib import Path
@@ -113,3 +114,23 @@ def test_a_power_cut_takes_at_most_the_attributes_that_were_changed_after_the_la
     assert found["synced"] == ("one\n", 0o600)
     assert found["late"] in (("two\n", 0o600), ("two\n", 0o644))
     assert [problem for each in node.ask("status")["nodes"] for problem in each["problems"]] == []
+
+
+@needs_fuse
+def test_a_power_cut_keeps_a_commit_of_sqlite_and_brings_back_only_the_last_deleted_files(disk, node):
+    commit = "import sqlite3; sqlite3.connect('db').executescript('CREATE TABLE t(a); INSERT INTO t VALUES (7)')"
+    count = "import sqlite3; assert sqlite3.connect('db').execute('SELECT a FROM t').fetchall() == [(7,)]"
+
+    def cut_power_after(script):
+        with Mount(node) as mount:
+            subprocess.run(["sh", "-ec", f'cd "$0"; {script}', mount.path, sys.executable], check=True)
+            disk.cut_power()
+            node.kill()
+        disk.restore_power()
+        node.start()
+
+    cut_power_after(f'for n in 1 2 3 4 5; do echo $n >$n; done; rm 1; "$1" -c "{commit}"')
+    cut_power_after(f'test ! -e 1; "$1" -c "{count}"; rm 2 3 4 5')
+    with Mount(node) as mount:
+        found = [file.read_text() for file in sorted(mount.path.glob("?"))]
+    assert found == ["2\n", "3\n", "4\n", "5\n"][4 - len(found) :]

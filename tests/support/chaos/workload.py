@@ -29,6 +29,8 @@ _SIZES = (*[300, 5_000, 40_000] * 10, 300_000, 1_100_000)
 """The last has two leaves, and the one before it too when it comes in a CAR."""
 _WAIT_SECONDS = 5
 _WATCHER_SECONDS = 20
+_DEFERRED_SECONDS = 3
+"""A deletion in a mount is sent within a second. The rest is for its merge on a busy machine."""
 _PAGE_KEY_DAYS = 3650
 """Faults can advance the date by more than a page key's default lifetime of 90 days."""
 _DRAFT = "draft"
@@ -94,6 +96,8 @@ class Workload:
         self._usable = [each for each in USABLE_ENTRANCES if current or each != "mount"]
         self._threads = {}
         """By node and entrance."""
+        self._deferred = {}
+        """The deletion in a mount that may still be unsent, by its node's process. A later write there must send it."""
         self._entrances = []
         self.counts = Counter()
         """By entrance and outcome."""
@@ -150,6 +154,7 @@ class Workload:
         """Send one change, and note its answer. With `waits`, then ask for its copies."""
         trial, client = self._trial, self._clients[node.name]
         began_at, peers = time.monotonic(), trial.healthy_peers(node)
+        earlier_deletion = self._deferred.get(node.process)
         try:
             if change.before != ABSENT and self.read(node, change.path) != change.before:
                 return  # this node is behind, and the result would be a conflict
@@ -169,11 +174,15 @@ class Workload:
             self.counts[change.entrance, "failed"] += 1
             trial.note(f"failed: {change}: {str(error)[:200]!r}")
             return
+        if content is None and change.entrance == "mount" and not change.path.startswith(f"{SYNC_FOLDER}/"):
+            self._await_deferred(node.process, change)
         is_exempt = node.is_old or change.entrance == "watcher"
         is_checked = not is_exempt and trial.has_had_two_healthy_hosts(node, peers, began_at)
         if is_checked:
             try:
                 trial.auditor.check_answer(change)
+                if content is not None and earlier_deletion and trial.ledger.is_latest(earlier_deletion):
+                    trial.auditor.check_answer(earlier_deletion)
             except Complaint as complaint:
                 if trial.has_had_two_healthy_hosts(node, peers, began_at):  # else a fault has struck during the check
                     trial.complaints.append(str(complaint))
@@ -186,6 +195,12 @@ class Workload:
             trial.auditor.note_waited(change)  # with `sync` the answer itself is the promise
         elif waits and content is not None:
             self._wait(node, change)
+
+    def _await_deferred(self, process, change):
+        """Let the time pass for which a deletion may be deferred. It then counts as answered, like any other change."""
+        self._deferred[process] = change
+        time.sleep(_DEFERRED_SECONDS)
+        del self._deferred[process]
 
     def _request_tree(self, node, top, files, interface):
         changes = [Change(path, ABSENT, digest_of(content), node.name, "watcher") for path, content in files.items()]

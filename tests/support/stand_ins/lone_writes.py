@@ -50,6 +50,11 @@ class NoPeers:
     async def push_names_to_second_machine(self):
         pass
 
+    push_deferred = push_removals = push_names_to_second_machine
+
+    def note_deferred(self):
+        pass
+
     async def push_names_to_all(self):
         return False
 

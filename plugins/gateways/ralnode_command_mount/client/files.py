@@ -253,7 +253,7 @@ class FileHandlers:
         async with inode.editable().lock:
             self._editor.guard.check(inode)
             await self._editor.commit(inode)
-        await self._names.node.flush()
+        await self._names.node.flush(inode.entry.root)
 
     def release(self, request: Request, handle: int) -> Coroutine[Any, Any, None]:
         """End a handle. The inode is looked up at once, since the kernel may forget it before the answer."""

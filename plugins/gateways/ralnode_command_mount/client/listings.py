@@ -65,7 +65,7 @@ class ListingHandlers:
         self._listings.pop(handle, None)
 
     async def fsyncdir(self, _request: Request) -> None:
-        """Sync changed attributes. A name is durable when it is answered, and a new file needs its own `close` or `fsync`."""
+        """Sync deletions and attributes. A new name is durable when it is answered, and a new file needs its own `close` or `fsync`."""
         await self._node.flush()
 
     async def readdirplus(self, request: Request, handle: int, offset: int, size_max: int) -> bytes:
