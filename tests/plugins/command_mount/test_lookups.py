@@ -160,3 +160,50 @@ async def test_the_first_lookup_after_a_suspension_asks_the_node(scene, monkeypa
     await scene.stat("")
     assert not await scene.is_remembered("missing")
     assert await scene.is_remembered("missing")
+
+
+@pytest.fixture
+async def names(scene):
+    """The sorted paths of a large folder, of which the mount remembers nothing."""
+    paths = [f"large/{number:04}" for number in range(2000)]
+    await scene.put(*(f"top/{path}" for path in paths))
+    scene.request_count = 0
+    return paths
+
+
+async def test_names_that_are_asked_in_order_are_fetched_ahead_and_stay_current(scene, names):
+    for path in names[:1000]:
+        assert (await scene.stat(path)).name == path[-4:]
+    assert scene.request_count < 10
+    assert await scene.is_remembered(names[1000])
+    await scene.db.change(lambda batch: batch.delete(f"top/{names[1001]}"))
+    assert await scene.stat(names[1001]) is None
+    await scene.stat(names[1900])
+    assert await scene.stat(names[1950] + "-missing") is None
+
+
+@pytest.mark.parametrize("is_sorted", [True, False])
+async def test_a_visit_to_few_names_of_a_large_folder_fetches_few_others(scene, names, is_sorted):
+    visited = names[::20] if is_sorted else random.Random(1).sample(names, 100)
+    for path in visited:
+        assert await scene.stat(path)
+    assert scene.request_count <= len(visited)
+    assert scene.lookups._known._place_count < 1.5 * len(visited)
+
+
+async def test_a_node_that_would_send_whole_pages_is_asked_for_single_names(scene, names):
+    scene.connection.features = messages.REQUIRED_FEATURES
+    for path in names[:5]:
+        assert not await scene.is_remembered(path)
+
+
+async def test_a_lookup_in_order_finds_nothing_if_its_folder_has_gone(scene, names):
+    await scene.stat(names[0])
+    await scene.db.change(lambda batch: batch.delete("top/large"))
+    assert await scene.stat(names[1]) is None
+
+
+@pytest.mark.parametrize("limit", [0, messages.PAGE_ENTRIES + 1])
+async def test_a_page_has_a_bounded_size(scene, limit):
+    with fails_with(errno.EINVAL):
+        await scene.lookups.list_page("", limit=limit)

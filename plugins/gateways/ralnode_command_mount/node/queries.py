@@ -26,7 +26,6 @@ from ralnode_command_mount.spellings import find_spellings, fold
 
 _MARKERS: Final = "mounted"
 """The folder of the markers in the data folder. A marker's name is the SHA-256 of a path in the pool."""
-_PAGE_ENTRIES: Final = 500
 
 
 class MountedFolder:
@@ -122,11 +121,13 @@ class Queries:
         """Return a page of a folder. Raise OSError if the folder has gone, also between two pages."""
         if request.time_ms:
             entries = await self._snapshots.list_folder(request.path, request.time_ms)
-            later = [entry for name, entry in entries.items() if name >= request.start][: _PAGE_ENTRIES + 1]
-            following = later.pop().name if len(later) > _PAGE_ENTRIES else None
+            later = [entry for name, entry in entries.items() if name >= request.start][: request.limit + 1]
+            following = later.pop().name if len(later) > request.limit else None
             return [[entry.to_wire() for entry in later], following]
         await self._top.observe()
-        answer = await self._namespace.read(partial(_page, folder=request.path, start=request.start))
+        answer = await self._namespace.read(
+            partial(_page, folder=request.path, start=request.start, limit=request.limit)
+        )
         is_empty = answer is None or not answer[0]
         if is_empty and await self._namespace.expander.expand_above(joined(request.path, "-")):
             return await self.list_page(request)
@@ -169,12 +170,12 @@ def _spellings(txn: ReadTransaction, path: str) -> list[DirEntry]:
     return [entry for each in sorted(paths) if not each.startswith(HIDDEN) and (entry := txn.stat(each))]
 
 
-def _page(txn: ReadTransaction, folder: str, start: str) -> list[Any] | None:
+def _page(txn: ReadTransaction, folder: str, start: str, limit: int) -> list[Any] | None:
     """Return the answer to a `List`, or None if there is no such folder."""
-    page = txn.page(folder, start, _PAGE_ENTRIES)
+    page = txn.page(folder, start, limit)
     if not page and not ((found := txn.stat(folder)) and found.is_folder):
         return None
     entries = [entry_of_row(each.name, each.row).to_wire() for each in page]
-    if len(page) < _PAGE_ENTRIES:
+    if len(page) < limit:
         return [entries, None]
     return [entries, page[-1].name + ("0" if page[-1].is_folder else "\x01")]  # "0" comes after "/"

@@ -17,6 +17,7 @@ from ralnode_command_mount.messages import (
     BORROWED_LEAVES_MAX,
     FILE_BYTES_MAX,
     LEAF_BYTES,
+    PAGE_ENTRIES,
     REASON_CHARS_MAX,
     UNSTORED_MAX,
     Anchor,
@@ -25,6 +26,7 @@ from ralnode_command_mount.messages import (
     Commit,
     FindHoles,
     Hello,
+    List,
     Locate,
     Read,
     Reclaim,
@@ -62,6 +64,8 @@ def check_values(request: Any) -> None:
     is_valid &= all(map(_is_leaf, getattr(request, "superseded", ())))
     if isinstance(request, FindHoles):
         is_valid &= _is_cid(request.root)
+    elif isinstance(request, List):
+        is_valid &= 0 < request.limit <= PAGE_ENTRIES
     elif isinstance(request, Borrow):
         is_valid &= _is_cid(request.root) and 0 < request.leaf_count <= BORROWED_LEAVES_MAX
     elif isinstance(request, Reclaim):
