@@ -10,7 +10,7 @@ import base64
 import hmac
 import re
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -163,14 +163,14 @@ class _SharedRows(CurrentTree):
         super().__init__(namespace_db)
         self._link = link
 
-    async def list(self, folder: str) -> AsyncIterator[DirEntry]:
-        async for entry in super().list(folder):
-            if entry.row is not None and not entry.is_folder:
-                is_shared = rows.is_shared_row(self._link, entry.row)
-            else:
-                is_shared = await self._namespace_db.read(partial(rows.is_shared, link=self._link, entry=entry))
-            if is_shared:
-                yield entry
+    async def list(self, folder: str) -> AsyncIterator[Sequence[DirEntry]]:
+        async for page in super().list(folder):
+            yield [entry for entry in page if await self._is_shared(entry)]
+
+    async def _is_shared(self, entry: DirEntry) -> bool:
+        if entry.row is not None and not entry.is_folder:
+            return rows.is_shared_row(self._link, entry.row)
+        return await self._namespace_db.read(partial(rows.is_shared, link=self._link, entry=entry))
 
 
 class _SharedFolder:

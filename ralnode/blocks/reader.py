@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
+from itertools import batched
 from typing import Final
 
 from cachetools import LRUCache
@@ -19,6 +20,7 @@ from ralnode.api.limits import KIB, MIB
 from ralnode.api.past import PastState
 from ralnode.api.paths import path_argument
 from ralnode.blocks.fallbacks import FallbackVersions
+from ralnode.blocks.file_batches import WALK_BYTES_MAX, FileBatches
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.read_ahead import ReadAhead
 from ralnode.blocks.replica_counts import ReplicaCounter
@@ -28,12 +30,13 @@ from ralnode.dag import cid as cids
 from ralnode.dag.drive import Get, drive, stream
 from ralnode.dag.errors import DagError, MissingBlockError, PathError
 from ralnode.dag.listing import list_directory
+from ralnode.dag.node import open_node
 from ralnode.dag.path import Resolved, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.attributes import mode_of
 from ralnode.namespace.model.encodings import HIDDEN
-from ralnode.namespace.model.rows import Kind, Row, decode_facts, decode_mtime, folders_above, split
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, decode_mtime, folders_above, split
 from ralnode.namespace.query.moments import read_state
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.renames.whereabouts import present_path_of
@@ -44,10 +47,13 @@ from ralnode.text.times import parse_time
 from ralnode.util.filenames import escape_typed, unescape_name
 
 _PAGE: Final = 1000
+_NO_CONTENT: Final = Content(Kind.FOLDER)
 _KINDS: Final = {NodeKind.DIRECTORY: "directory", NodeKind.SHARD: "directory", NodeKind.SYMLINK: "symlink"}
 RECENT_FILE_BYTES_MAX: Final = 128 * KIB
 RECENT_TOTAL_BYTES_MAX: Final = 8 * MIB
 _RECENT_OVERHEAD_BYTES: Final = 256
+_LINKED_BYTES_MIN: Final = WALK_BYTES_MAX // 16
+"""The least size that an entry of a DAG counts for in a batch, because its link may state a false size."""
 
 
 class RecentFiles:
@@ -190,21 +196,27 @@ class Reader:
         near = suggest(name[:200], [each.name for each in dir_entry]) if dir_entry else ""
         return NotFoundError(f"no file or folder is called {reference[:200]!r}{near} (`ralnode ls` shows all)")
 
-    async def opened(self, tree: CurrentTree | PastTree, dir_entry: DirEntry) -> Reading:
-        """Open an entry that was found in `tree`."""
+    async def opened(self, tree: CurrentTree | PastTree, dir_entry: DirEntry, block: bytes | None = None) -> Reading:
+        """Open an entry that was found in `tree`. `block` is its verified raw root, if the caller has it."""
         if isinstance(dir_entry, MissingFile):
             raise UnavailableError("the version of that time is no longer kept")
         row = dir_entry.row
         if row is None or row.content.kind is Kind.FOLDER:
-            return FolderReading(self, tree, dir_entry)
+            return FolderReading(self, tree, dir_entry, FileBatches(self._get_files, WALK_BYTES_MAX))
         facts = decode_facts(row.facts)
         if row.content.kind is Kind.LINK:
             return LinkReading(dir_entry, facts)
-        found = await self.dag(row.content.root, "", dir_entry.path, file=dir_entry.path, searches_caches=True)
+        if block is None:
+            found = await self.dag(row.content.root, "", dir_entry.path, file=dir_entry.path, searches_caches=True)
+        else:
+            found = DagReading(_raw_file(row.content.root, block), "", self._get_files, self._ahead, self._running)
         found.name, found.mode = dir_entry.name, facts.mode
         if row.facts:  # otherwise the DAG's own metadata applies
             found.mtime_ms, found.is_executable = facts.mtime_ms, facts.is_executable
         return found
+
+    async def _get_files(self, roots: Sequence[Root]) -> list[bytes]:
+        return await self._finder.get(WantedBlocks(None, roots, searches_caches=True))
 
     async def content(self, root: Root, start: int, size_bytes: int, path: str = "") -> AsyncGenerator[bytes]:
         """Read a range of a file whose root comes from the namespace. With its `path`, an UnavailableError names the last
@@ -271,12 +283,11 @@ class CurrentTree:
     def __init__(self, namespace_db: NamespaceDb) -> None:
         self._namespace_db = namespace_db
 
-    async def list(self, folder: str) -> AsyncIterator[DirEntry]:
+    async def list(self, folder: str) -> AsyncIterator[Sequence[DirEntry]]:
         start = ""
         while True:
             page = await self._namespace_db.read(partial(ReadTransaction.page, folder=folder, start=start, limit=_PAGE))
-            for dir_entry in page:
-                yield dir_entry
+            yield page
             if len(page) < _PAGE:
                 return
             start = page[-1].name + ("0" if page[-1].is_folder else "\x01")  # "0" comes after "/"
@@ -308,12 +319,15 @@ class PastTree:
     def has_below(self, path: str) -> bool:
         return path in self._folders
 
-    async def list(self, folder: str) -> AsyncIterator[DirEntry]:
-        for path in sorted(self._folders.get(folder, ())):
-            if path in self._rows or self.has_below(path):
-                yield self.stat(path)
-            if path in self._missing:  # After a conflict, a name can be kept and missing at once.
-                yield MissingFile(path, None)
+    async def list(self, folder: str) -> AsyncIterator[Sequence[DirEntry]]:
+        for paths in batched(sorted(self._folders.get(folder, ())), _PAGE, strict=False):
+            page = []
+            for path in paths:
+                if path in self._rows or self.has_below(path):
+                    page.append(self.stat(path))
+                if path in self._missing:  # After a conflict, a name can be kept and missing at once.
+                    page.append(MissingFile(path, None))
+            yield page
 
 
 class FolderReading:
@@ -327,28 +341,34 @@ class FolderReading:
     past: PastState | None = None
     """What the folder lacks, if it was opened at a time. `ralnode.api.past.past_of` reads it."""
 
-    def __init__(self, reader: Reader, tree: CurrentTree | PastTree, dir_entry: DirEntry) -> None:
+    def __init__(self, reader: Reader, tree: CurrentTree | PastTree, dir_entry: DirEntry, batches: FileBatches) -> None:
         self.name = dir_entry.name
         self.mode = mode_of(dir_entry.row)
         self.mtime_ms = decode_mtime(dir_entry.row.facts) if dir_entry.row else 0
         self._reader = reader
         self._tree = tree
         self._path = dir_entry.path
+        self._batches = batches
 
     def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
         raise UsageError(f"{self._path!r} is a folder, it has no bytes to read")
 
     async def entries(self) -> AsyncIterator[Listed]:
-        async for dir_entry in self._tree.list(self._path):
-            content = dir_entry.row.content if dir_entry.row is not None else None
-            mtime_ms = decode_mtime(dir_entry.row.facts) if dir_entry.row is not None else 0
-            size_bytes = content.size_bytes if content is not None else 0
-            root = content.root if content is not None else b""
-            is_missing = isinstance(dir_entry, MissingFile)
-            yield Listed(dir_entry.name, root, size_bytes, dir_entry.is_folder, mtime_ms, dir_entry, is_missing)
+        async for page in self._tree.list(self._path):
+            contents = [each.row.content if each.row else _NO_CONTENT for each in page]
+            batches = self._batches.assign((content.root, content.size_bytes) for content in contents)
+            for entry, content, batch in zip(page, contents, batches, strict=True):
+                mtime_ms = decode_mtime(entry.row.facts) if entry.row else 0
+                is_missing = isinstance(entry, MissingFile)
+                found = (entry, batch)
+                yield Listed(entry.name, content.root, content.size_bytes, entry.is_folder, mtime_ms, found, is_missing)
 
     async def child(self, listed: Listed) -> Reading:
-        return await self._reader.opened(self._tree, listed.found)
+        dir_entry, batch = listed.found
+        found = await self._reader.opened(self._tree, dir_entry, await self._batches.block_of(listed.cid, batch))
+        if isinstance(found, FolderReading):
+            found._batches = self._batches.for_subfolder()
+        return found
 
 
 class LinkReading:
@@ -391,6 +411,7 @@ class DagReading:
         self._get = get
         self._ahead = ahead
         self._running = running
+        self._batches = FileBatches(get, WALK_BYTES_MAX)
 
     async def read(self, offset: int = 0, length: int | None = None) -> AsyncGenerator[bytes]:
         """Yield a range of the file in order. Raise UsageError if this is not a file, or if the range is negative."""
@@ -399,6 +420,10 @@ class DagReading:
         if offset < 0 or (length is not None and length < 0):
             raise UsageError("offset and length must not be negative")
         stop = self.size_bytes if length is None else min(self.size_bytes, offset + length)
+        if cids.codec_of(self.cid) == cids.RAW:
+            if offset < stop:
+                yield self._found.block[offset:stop]
+            return
         this_read = object()
         self._running[this_read] = self.cid
         try:
@@ -419,9 +444,10 @@ class DagReading:
         if self.kind != "directory":
             raise UsageError(f"{self.name!r} is a {self.kind}, it has no entries")
         try:
-            async for batch in stream(list_directory(self._found.node), self._get):
-                for entry in batch.entries:
-                    yield Listed(entry.name.decode("utf-8", "surrogateescape"), entry.cid, entry.tsize)
+            async for page in stream(list_directory(self._found.node), self._get):
+                batches = self._batches.assign((each.cid, max(each.tsize, _LINKED_BYTES_MIN)) for each in page.entries)
+                for entry, batch in zip(page.entries, batches, strict=True):
+                    yield Listed(entry.name.decode("utf-8", "surrogateescape"), entry.cid, entry.tsize, found=batch)
         except MissingBlockError as error:
             raise UnavailableError(f"{self.name!r} cannot be listed now: {error}") from error
         except DagError as error:
@@ -430,13 +456,21 @@ class DagReading:
     async def child(self, listed: Listed) -> DagReading:
         """Open an entry from `entries` without resolving its path again, which makes reading a whole tree cheaper."""
         name = listed.name
+        block = await self._batches.block_of(listed.cid, listed.found)
         try:
-            found = await drive(resolve(listed.cid, []), self._get)
+            found = await drive(resolve(listed.cid, []), self._get) if block is None else _raw_file(listed.cid, block)
         except MissingBlockError as error:
             raise UnavailableError(f"{name!r} cannot be opened now: {error}") from error
         except DagError as error:
             raise NotFoundError(f"{name!r} is not a file or folder that ralnode can read: {error}") from error
-        return DagReading(found, name, self._get, self._ahead, self._running)
+        child = DagReading(found, name, self._get, self._ahead, self._running)
+        if child.kind == "directory":
+            child._batches = self._batches.for_subfolder()
+        return child
+
+
+def _raw_file(root: Root, block: bytes) -> Resolved:
+    return Resolved(root, block, open_node(root, block))
 
 
 def nothing_kept_error(past: PastState) -> NotFoundError:

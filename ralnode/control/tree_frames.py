@@ -4,9 +4,7 @@ Small frames are buffered, so that 10,000 small files do not take 30,000 writes.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from ralnode.api import Listed, RalnodeError, Reading, RefusedError, UnavailableError, UsageError
 from ralnode.api.limits import READ_DEPTH_MAX
@@ -21,11 +19,6 @@ from ralnode.util.stored_mode import stored_mode_of
 
 BUFFER_BYTES: Final = 64 * 1024
 """The size at which buffered frames are sent."""
-
-OPENED_AHEAD: Final = 8
-"""The most single-block files that are opened concurrently. Each holds its block in memory, 2 MiB at most."""
-
-_Child: TypeAlias = tuple[Listed, Reading | RalnodeError]
 
 
 class TreeWriter:
@@ -80,23 +73,24 @@ class TreeWriter:
         """Send all entries below a folder, depth first. Raise RefusedError for an entry that cannot be written to a
         disk.
         """
-        waiting = [("", _children(top))]
+        waiting = [("", top, top.entries())]
         while waiting:
-            path, children = waiting[-1]
+            path, folder, entries = waiting[-1]
             try:
-                found = await anext(children, None)
+                listed = await anext(entries, None)
             except RalnodeError as error:
                 await self._leave_out(path, error, is_folder=True)
-                found = None
-            if found is None:
+                listed = None
+            if listed is None:
                 waiting.pop()
                 continue
-            listed, child = found
             name = _disk_name(listed)
             inner = f"{path}/{name}".lstrip("/")
             _check_name(name, inner)
-            if isinstance(child, RalnodeError):
-                await self._leave_out(inner, child, is_folder=bool(listed.is_folder))
+            try:
+                child = await folder.child(listed)
+            except RalnodeError as error:
+                await self._leave_out(inner, error, is_folder=bool(listed.is_folder))
                 continue
             try:
                 await self.entry(child, inner)
@@ -105,7 +99,7 @@ class TreeWriter:
             if child.kind == "directory":
                 if len(waiting) >= READ_DEPTH_MAX:
                     raise RefusedError(f"the folder is more than {READ_DEPTH_MAX} levels deep at {inner[:80]!r}")
-                waiting.append((inner, _children(child)))
+                waiting.append((inner, child, child.entries()))
         past = past_of(top)
         if past is not None and past.is_beyond_keep:
             await self._leave_out("", UnavailableError(describe_beyond_keep(past)), is_folder=True)
@@ -132,47 +126,11 @@ def entry_of(found: Reading, path: str) -> TransferEntry:
     )  # fmt: skip
 
 
-async def _children(folder: Reading) -> AsyncIterator[_Child]:
-    """Open and yield each entry of a folder, with the error in place of an entry that cannot be opened.
-
-    Single-block files are opened several at a time, but none is held open while the caller descends into a subfolder.
-    If the listing fails partway, its error is raised after the entries that were listed.
-    """
-    batch: list[Listed] = []
-    fault: RalnodeError | None = None
-    try:
-        async for listed in folder.entries():
-            is_single = bool(listed.cid) and cid.codec_of(listed.cid) == cid.RAW
-            if batch and (not is_single or len(batch) == OPENED_AHEAD):
-                for child in await _open_all(folder, batch):
-                    yield child
-                batch = []
-            if is_single:
-                batch.append(listed)
-            else:
-                yield await _open(folder, listed)
-    except RalnodeError as error:
-        fault = error
-    for child in await _open_all(folder, batch):
-        yield child
-    if fault:
-        raise fault
-
-
-async def _open_all(folder: Reading, batch: list[Listed]) -> list[_Child]:
-    return await asyncio.gather(*(_open(folder, listed) for listed in batch))
-
-
-async def _open(folder: Reading, listed: Listed) -> _Child:
-    try:
-        return listed, await folder.child(listed)
-    except RalnodeError as error:
-        return listed, error
-
-
 def _disk_name(listed: Listed) -> str:
     """Return the name that an entry had on its disk. Only rows are escaped: a DAG holds the bytes themselves."""
-    return listed.name if listed.found is None else unescape_name(listed.name).decode("utf-8", "surrogateescape")
+    if listed.is_folder is None:
+        return listed.name
+    return unescape_name(listed.name).decode("utf-8", "surrogateescape")
 
 
 def _check_name(name: str, path: str) -> None:

@@ -22,6 +22,7 @@ from ralnode.api import (
     NodeInfo,
     NotFoundError,
     Peer,
+    Reading,
     Root,
     Source,
     UnavailableError,
@@ -36,7 +37,7 @@ from ralnode.blocks.holder_ranking import HolderRanking
 from ralnode.blocks.reader import Reader
 from ralnode.core.loop.peer_vectors import PeerVectors
 from ralnode.dag import cid as cids
-from ralnode.dag.profile import Profile
+from ralnode.dag.profile import V1_2025, Profile
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.replication.have import HaveResponse, decode_request, encode_response
 from ralnode.namespace.model.rows import Content, Kind
@@ -471,3 +472,70 @@ async def test_a_small_file_does_not_wait_for_the_silent_holder_of_one_that_is_r
     assert not second.done()
     cluster.transport.suspended[BOB].set()
     assert await second == cluster.blocks[stuck]
+
+
+async def spread_files(cluster: Cluster, attic: Machine, files: dict[str, bytes]) -> list[Sequence[BlockKey]]:
+    """Name files of one block that only ANN has. Return the list that collects the keys of each later request."""
+    for path, data in files.items():
+        root = build_file(cluster.transport.held[ANN], data).cid
+        cluster.engine.planned[cids.short_key(root)] = [ANN]
+        row = Content(Kind.FILE, root, len(data), len(data), 1, len(data))
+        await attic.namespace_db.change(partial(WriteBatch.put, path=path, content=row))
+    requests, get = [], cluster.finder.get
+
+    async def counted(wanted: finding.WantedBlocks) -> list[bytes]:
+        requests.append(wanted.keys)
+        return await get(wanted)
+
+    cluster.finder.get = counted
+    return requests
+
+
+async def walk(folder: Reading, prefix: str) -> dict[str, bytes | str]:
+    found: dict[str, bytes | str] = {}
+    async for listed in folder.entries():
+        path = f"{prefix}/{listed.name}"
+        try:
+            child = await folder.child(listed)
+        except UnavailableError as error:
+            found[path] = str(error)
+            continue
+        if child.kind == "directory":
+            found |= await walk(child, path)
+        else:
+            found[path] = b"".join([piece async for piece in child.read()])
+    return found
+
+
+async def test_the_small_files_of_a_folder_share_one_request(cluster: Cluster, attic: Machine) -> None:
+    files = {"d/a": b"same", "d/b/x": b"x", "d/b/y": b"y", "d/c": b"same", "d/e": b"", "d/f": content("f", 9000)}
+    requests = await spread_files(cluster, attic, files)
+    assert await walk(await cluster.reader.open("d"), "d") == files
+    assert [len(keys) for keys in requests] == [4, 2]
+
+
+async def test_a_lost_file_fails_alone_and_its_batch_is_tried_once(cluster: Cluster, attic: Machine) -> None:
+    files = {f"d/{number}": bytes([number]) for number in range(5)}
+    requests = await spread_files(cluster, attic, files)
+    del cluster.transport.held[ANN][build_file({}, files["d/2"]).cid]
+    found = await walk(await cluster.reader.open("d"), "d")
+    assert found.pop("d/2").startswith("cannot read d/2")
+    assert found == {path: data for path, data in files.items() if path != "d/2"}
+    assert [len(keys) for keys in requests] == [5, 1, 1, 1, 1, 1]
+
+
+async def test_the_batches_of_nested_folders_share_one_limit(cluster: Cluster, attic: Machine, monkeypatch) -> None:
+    monkeypatch.setattr("ralnode.blocks.reader.WALK_BYTES_MAX", 800)
+    paths = [f"d/{'z/' * depth}{number}" for depth in range(3) for number in range(4)]
+    files = {path: content(path, 100) for path in paths}
+    requests = await spread_files(cluster, attic, files)
+    assert await walk(await cluster.reader.open("d"), "d") == files
+    assert [len(keys) for keys in requests] == [4, 2, 2, 1, 1, 1, 1]
+
+
+async def test_a_batch_has_few_files_if_their_sizes_come_from_a_dag(cluster: Cluster, attic: Machine) -> None:
+    files = {f"{number:02}": bytes([number]) for number in range(20)}
+    root = build_tree(cluster.transport.held[ANN], files, V1_2025).cid
+    requests = await spread_files(cluster, attic, {})
+    assert await walk(await cluster.reader.open(cids.to_text(root)), "") == {f"/{name}": files[name] for name in files}
+    assert [len(keys) for keys in requests] == [1, 8, 8, 4]
