@@ -210,10 +210,12 @@ class Ingest:
 
     async def resume_offsets(self, files: Sequence[UploadFile], options: AddOptions = AddOptions()) -> list[int]:  # noqa: B008
         """Return, for each file, how many bytes from its start the client need not send again."""
-        checkpoints = Checkpoints(
-            self._storage, options.profile, self._cached_previous_adds(options), link=False, rereads=options.rereads
-        )
-        return [await checkpoints.here_bytes(_item_of_upload(file)) for file in files]
+        items = [_item_of_upload(file) for file in files]
+        previous_adds = self._cached_previous_adds(options)
+        if previous_adds is not None:
+            previous_adds.expect(items)
+        checkpoints = Checkpoints(self._storage, options.profile, previous_adds, link=False, rereads=options.rereads)
+        return [await checkpoints.here_bytes(item) for item in items]
 
     async def knows_folders(self, files: Sequence[UploadFile], options: AddOptions) -> bool:
         """Tell whether an earlier add may have finished any file in the folders of these files."""

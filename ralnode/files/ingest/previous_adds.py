@@ -24,9 +24,9 @@ import time
 from array import array
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import islice
+from itertools import chain, dropwhile, islice
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -86,6 +86,8 @@ class PreviousAdds:
         self._key = KEY_PREFIX + json.dumps([source_path, options.target.path])
         self._cached_folders: dict[bytes, dict[bytes, _StoredFile]] = {}
         """The stored files of the folders that `content` was asked about, oldest folder first."""
+        self._expected_folders: list[bytes] = []
+        """The folders of the files that `expect` was last given, in order."""
         self._refilled: set[bytes] = set()
         """The refilled directories that `compare` has found."""
         self._earlier_state: dict[str, Any] = {}
@@ -102,20 +104,30 @@ class PreviousAdds:
         except LocalError:  # `record` reports it
             return False
 
+    def expect(self, items: Iterable[Item]) -> None:
+        """Announce the next calls of `content`, so that their folders share one round of requests to the peers."""
+        self._expected_folders = list(dict.fromkeys(map(_parent_of, items)))
+
     async def content(self, item: Item) -> Content | None:
         """Return a file's content in the pool if the file is unchanged, and the content is live and complete. Return
         None if the file must be read.
         """
         if item.kind != FILE or not item.stamp.has_ctime or not item.lineage:
             return None
-        parent = b"/".join(item.path[:-1])
-        files = self._cached_folders.get(parent)
-        if files is None:
-            entries = await asyncio.to_thread(self._usable_entries_in, parent)
-            files = await self._find_stored(entries)
-            self._trim_cache(parent)
-            self._cached_folders[parent] = files
-        return _content_if_unchanged(item, files)
+        parent = _parent_of(item)
+        if parent not in self._cached_folders:
+            await self._load_folders(parent)
+        return _content_if_unchanged(item, self._cached_folders[parent])
+
+    async def _load_folders(self, first: bytes) -> None:
+        """Put a folder into the cache, together with some of those that are expected after it."""
+        following = dropwhile(first.__ne__, self._expected_folders)
+        folders = dict.fromkeys([first, *(each for each in following if each not in self._cached_folders)])
+        entries = await asyncio.to_thread(self._usable_entries_in, folders)
+        files = await self._find_stored(list(chain.from_iterable(entries.values())))
+        self._trim_cache(first)
+        for folder, inner in entries.items():
+            self._cached_folders[folder] = {entry.path: files[entry.path] for entry in inner if entry.path in files}
 
     async def contents(self, items: Sequence[Item]) -> list[Content | None]:
         """Return each file's content in the pool, or None if the file has changed or its content is not live and
@@ -142,14 +154,22 @@ class PreviousAdds:
         entries = await asyncio.to_thread(self._index.with_paths, self._key, paths)
         return list(entries.values())
 
-    def _usable_entries_in(self, folder: bytes) -> list[IndexEntry]:
-        """Return the entries of a folder, or none if they were hashed with another profile. This blocks."""
+    def _usable_entries_in(self, folders: Collection[bytes]) -> dict[bytes, list[IndexEntry]]:
+        """Return the entries of the first folders, until there are enough for one lookup. The folders are empty if their
+        files were hashed with another profile. This blocks.
+        """
+        found: dict[bytes, list[IndexEntry]] = {}
+        weight = 0
         try:
-            if self._index.state(self._key).get("profile") != self._profile:
-                return []
-            return list(self._index.children(self._key, folder).values())
+            if self._index.state(self._key).get("profile") == self._profile:
+                for folder in folders:
+                    found[folder] = list(self._index.children(self._key, folder).values())
+                    weight += _FOLDER_WEIGHT + len(found[folder])
+                    if weight >= _LOOKUP_ENTRIES:
+                        break
         except LocalError:  # `record` reports it
-            return []
+            pass
+        return found or {folder: [] for folder in folders}
 
     async def _find_stored(self, entries: Sequence[IndexEntry]) -> dict[bytes, _StoredFile]:
         """Return the entries whose content is live and complete in the pool, by path."""
@@ -362,6 +382,10 @@ def destination_of(key: str) -> str | None:
 
 def _index_path(item: Item) -> bytes:
     return b"/".join(item.path)
+
+
+def _parent_of(item: Item) -> bytes:
+    return b"/".join(item.path[:-1])
 
 
 def _content_if_unchanged(item: Item, files: dict[bytes, _StoredFile]) -> Content | None:

@@ -27,7 +27,9 @@ from ralnode.files.write.sync import SyncCommitter
 from ralnode.files.write.transaction import WriteTransaction
 from ralnode.internal.posix_facts import attributes_of
 from ralnode.localfs.excludes import Excludes
-from ralnode.localfs.walk import Selection
+from ralnode.localfs.file_identity import with_lineage
+from ralnode.localfs.model import FILE
+from ralnode.localfs.walk import Selection, scan
 from ralnode.namespace.model import folder_quotas
 from ralnode.namespace.model.add_target import AddTarget
 from ralnode.namespace.model.rows import Content, Kind, decode_facts
@@ -474,3 +476,23 @@ async def test_an_add_follows_a_rename_on_another_machine(start_pool, tmp_path):
     await desk.api.tree.rename("up", "down")
     await until(lambda: has(nas, "down"))
     assert (await nas.publish(added)).path == "down/new"
+
+
+@pytest.mark.parametrize(("entries_max", "round_sizes"), [(900, [15]), (30, [10, 5])])
+async def test_the_folders_of_one_question_share_a_count_of_copies(lab, monkeypatch, entries_max, round_sizes):
+    async def counted(self, entries):
+        rounds.append(len(entries))
+        return await find_stored(self, entries)
+
+    await lab.add("top")
+    rounds, find_stored = [], PreviousAdds._find_stored
+    monkeypatch.setattr(PreviousAdds, "_find_stored", counted)
+    monkeypatch.setattr("ralnode.files.ingest.previous_adds._LOOKUP_ENTRIES", entries_max)
+    lab.write({"a-b/3": "edited"})
+    await lab.node.api.tree.delete("top/b/c/d/1")
+    items = [item for item in with_lineage(scan(lab.top, hidden=False)) if item.kind == FILE]
+    files = [UploadFile(item.origin, *item.stamp[:2], item.wire_path, *item.stamp[2:], item.lineage) for item in items]
+    options = await resolve_options(lab.node, AddQuery(name="top", origin=str(lab.top), chunk_size="64"))
+    offsets = await lab.node.ingest.resume_offsets(files, options)
+    assert [file.path for file, offset in zip(files, offsets, strict=True) if not offset] == ["a-b/3", "b/c/d/1"]
+    assert rounds == round_sizes
