@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import count, islice
 from typing import Final
@@ -20,6 +20,7 @@ from ralnode.api import (
     Condition,
     Facts,
     FileVersion,
+    FolderPage,
     Item,
     NotEmptyError,
     NotFoundError,
@@ -28,6 +29,7 @@ from ralnode.api import (
     Room,
     Staged,
     StorageFullError,
+    Summary,
     UsageError,
     joined_etag,
 )
@@ -287,6 +289,12 @@ class MemoryTree:
         if not self._kept(path):
             raise NotFoundError(f"there is no file {path!r}, and there was none")
         return self._kept(path)
+
+    async def summarize(
+        self, folder: str, start: str = "", limit: int = 1000, *, is_deep: bool = False
+    ) -> Mapping[str, FolderPage]:
+        items = await self.list(folder, start, limit)
+        return {folder: FolderPage([Summary.of(item) for item in items], len(items) < limit)}
 
     async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         present = await self.list(folder, start, limit) if await self.is_folder(folder) else ()

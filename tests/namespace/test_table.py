@@ -14,19 +14,23 @@ from names.name_search import find_names
 
 from ralnode.api import Facts, NotFoundError, PeerError, RefusedError, UsageError
 from ralnode.encoding import dagcbor
+from ralnode.files.tree.item_rows import summarize
 from ralnode.namespace import store
+from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.model.folders import is_implied
 from ralnode.namespace.model.rows import (
     AHEAD_MS_MAX,
     DAY_MS,
     HOUR_MS,
     KEEP_MS,
+    NEVER,
     Content,
     Kind,
     decode_facts,
     encode_facts,
 )
 from ralnode.namespace.model.table import FILE, MEMORY, WAL_BYTES_KEPT, Table
+from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention.holds import find_holds
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.delta import read_delta
@@ -670,3 +674,12 @@ def test_a_caller_that_changes_decoded_facts_changes_nobody_elses():
     data = encode_facts(Facts(1, content_type="text/plain", meta={"colour": "red"}, mode=0o600))
     decode_facts(data).meta["colour"] = "blue"
     assert decode_facts(data) == Facts(1, content_type="text/plain", meta={"colour": "red"}, mode=0o600)
+
+
+def test_a_row_without_its_checksum_gets_no_summary() -> None:
+    with closing(Table(MEMORY)) as table:
+        table.db.execute("INSERT INTO writers VALUES(7, ?, 'attic', 1, 0)", (bytes(36),))
+        row = (7, 1, 1, "", "a", 1, b"root", 1, 1, 1, 1, 0, 0, b"", 5, NEVER, NEVER, 0, "a")
+        table.db.execute(f"INSERT INTO rows VALUES({', '.join('?' * len(row))})", row)
+        with pytest.raises(DamagedError):
+            summarize(ReadTransaction(table), "", "", 9, is_deep=False)

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from ralnode.api import BadNameError, Item, NotFoundError, OccupiedError, VersionedTree
+from ralnode.api import BadNameError, FolderPage, Item, NotFoundError, OccupiedError, Summary, VersionedTree
 
 KEYS_MAX: Final = 1000
 _AFTER: Final = "\x01"
@@ -28,7 +28,7 @@ prefix may cover as many names.
 
 class ListedKey(NamedTuple):
     key: str
-    item: Item | None
+    item: Summary | None
     """The file, marked folder or explicitly made empty folder. It is None if the key is a common prefix."""
 
 
@@ -37,7 +37,7 @@ class Page(NamedTuple):
     is_truncated: bool
 
 
-def next_name(item: Item) -> str:
+def next_name(item: Item | Summary) -> str:
     """Return the `start` with which `Tree.list` continues after this item."""
     return item.name + (_AFTER_SLASH if item.is_folder else _AFTER)
 
@@ -72,7 +72,7 @@ async def keys(
     try:
         await walk.run(f"{bucket}/{base}" if base else bucket, start)
         if base and not start:
-            top = await tree.stat(f"{bucket}/{base}")
+            top = Summary.of(await tree.stat(f"{bucket}/{base}"))
             if top.is_folder and (await walk.is_key(top) or not (walk.found or top.is_vacant)):
                 walk.found.insert(0, ListedKey(prefix, top))
     except BadNameError, NotFoundError, OccupiedError:
@@ -85,14 +85,14 @@ def _behind(common: str) -> str:
     return common[:-1] + _AFTER_SLASH if common.endswith("/") else common + _AFTER_ALL
 
 
-def _key(item: Item) -> str:
+def _key(item: Summary) -> str:
     return item.path.partition("/")[2] + "/" * item.is_folder
 
 
 class _Level:
     """The state of the walk in one folder."""
 
-    def __init__(self, path: str, start: str, folder: Item | None, count: int) -> None:
+    def __init__(self, path: str, start: str, folder: Summary | None, count: int) -> None:
         self.path = path
         self.start = start
         """The key, relative to the folder, at which the walk continues."""
@@ -100,7 +100,7 @@ class _Level:
         """The item to list if the folder turns out to be empty."""
         self.count = count
         """The number of entries that had been found when the walk entered the folder."""
-        self.page: deque[Item] = deque()
+        self.page: deque[Summary] = deque()
         self.read_count = 0
         self.read_max = KEYS_MAX + 1
         self.is_last = False
@@ -115,7 +115,8 @@ class _Walk:
         self.found: list[ListedKey] = []
         self._tree = tree
         self._with_deleted = with_deleted
-        self._list = tree.list_kept if with_deleted else tree.list
+        self._ahead: dict[str, FolderPage] = {}
+        """The first pages of the folders that the latest deep read has passed through."""
         self._prefix = prefix
         self._delimiter = delimiter
         self._limit = limit
@@ -126,9 +127,12 @@ class _Walk:
             level = levels[-1]
             if level.page:
                 item = level.page.popleft()
-                if not _key(item).startswith(self._prefix):
+                key = _key(item)
+                if not key.startswith(self._prefix):
                     return
-                if inner := await self._visit(level, item):
+                if level.page and not (item.is_folder or self._delimiter or "/" in level.start):
+                    self.found.append(ListedKey(key, item))  # the usual case; a later entry advances `level.start`
+                elif inner := await self._visit(level, item, key):
                     levels.append(inner)
             elif not level.is_last:
                 await self._read(level)
@@ -137,7 +141,7 @@ class _Walk:
                 if level.empty is not None and len(self.found) == level.count:
                     self.found.append(ListedKey(_key(level.empty), level.empty))
 
-    async def is_key(self, folder: Item) -> bool:
+    async def is_key(self, folder: Summary) -> bool:
         """Tell whether a folder is listed as a key regardless of what the walk finds in it. In a listing of versions,
         deleted files must not hide a folder that is empty now.
         """
@@ -153,9 +157,9 @@ class _Walk:
         except NotFoundError, OccupiedError:  # only deleted files have this folder
             return False
 
-    async def _visit(self, level: _Level, item: Item) -> _Level | None:
+    async def _visit(self, level: _Level, item: Summary, key: str) -> _Level | None:
         """Add an item's entry, if it has one, and return the level to descend into, if any."""
-        key, inner = _key(item), None
+        inner = None
         name, _, rest = level.start.partition("/")
         level.start = next_name(item)
         if item.is_vacant:
@@ -182,12 +186,25 @@ class _Walk:
             level.read_count, level.read_max = 0, _READ_AFTER_JUMP
 
     async def _read(self, level: _Level) -> None:
-        name, slash, _ = level.start.partition("/")
+        name, slash, rest = level.start.partition("/")
         wanted = min(self._limit - len(self.found), level.read_max)
         wanted = max(wanted, level.read_count)  # growing, to get past many vacant folders
         level.read_count = min(level.read_count + wanted, KEYS_MAX)
+        has_prefix = f"{level.path.partition('/')[2]}/".lstrip("/").startswith(self._prefix)
+        is_deep = has_prefix and not self._delimiter  # the walk will enter every subfolder
+        if is_deep and rest:  # it continues inside the first one, which a deep read would list from its beginning
+            wanted = 1
+            is_deep = False
         try:
-            level.page.extend(await self._list(level.path, name + slash, wanted))
+            if self._with_deleted:
+                items = await self._tree.list_kept(level.path, name + slash, wanted)
+                page = FolderPage([Summary.of(item) for item in items], len(items) < wanted)
+            else:
+                if level.start or level.path not in self._ahead:
+                    self._ahead = dict(await self._tree.summarize(level.path, name + slash, wanted, is_deep=is_deep))
+                page = self._ahead.pop(level.path)
         except NotFoundError, OccupiedError:  # it has gone since the folder above was read
             level.empty = None
-        level.is_last = len(level.page) < wanted
+            page = FolderPage((), is_last=True)
+        level.page.extend(page.items)
+        level.is_last = page.is_last

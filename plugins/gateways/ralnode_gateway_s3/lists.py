@@ -6,25 +6,30 @@ They parse the query, get a page of keys from `listing.py`, and format it as XML
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from functools import lru_cache
+from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
 from starlette.responses import Response
 
-from ralnode.api import Item, VersionedTree
+from ralnode.api import Summary, VersionedTree
 from ralnode.util.folders import is_below
 from ralnode.util.wall_clock import format_instant
 from ralnode_gateway_s3.buckets import OWNER, Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.facts import modified_ms
 from ralnode_gateway_s3.listing import KEYS_MAX, ListedKey, Page, common_prefix, keys
 from ralnode_gateway_s3.request import S3Request
-from ralnode_gateway_s3.xml import Node
+from ralnode_gateway_s3.xml import Markup, Node, escaped, to_markup
+
+_OWNER: Final = to_markup([OWNER])
+_format_time: Final = lru_cache(maxsize=64)(format_instant)
+"""The files that were written together have the same time."""
 
 
 class _Version(NamedTuple):
     entry: ListedKey
+    id: str = "null"
     is_latest: bool = True
     is_deletion: bool = False
 
@@ -42,13 +47,13 @@ class Lists:
         about: list[Node] = [("Marker", params.text(marker))]
         if page.is_truncated:
             about.append(("NextMarker", params.text(page.entries[-1].key)))
-        return params.listing(page, about, OWNER)
+        return params.listing(page, about, _OWNER)
 
     async def objects_v2(self, call: Call) -> Response:
         query = call.request.query
         params = await self._read_params(call, "continuation-token", "start-after", "fetch-owner")
         call.request.choice("list-type", "2")
-        owner = [OWNER] if call.request.choice("fetch-owner", "true", "false") == "true" else []
+        owner = _OWNER if call.request.choice("fetch-owner", "true", "false") == "true" else ""
         after = unquote(query.get("continuation-token", "")) or query.get("start-after", "")
         page = await self._page(params, after, params.limit)
         about: list[Node] = [("KeyCount", len(page.entries))]
@@ -58,7 +63,7 @@ class Lists:
             about.append(("ContinuationToken", query["continuation-token"]))
         if page.is_truncated:
             about.append(("NextContinuationToken", quote(page.entries[-1].key)))
-        return params.listing(page, about, *owner)
+        return params.listing(page, about, owner)
 
     async def versions(self, call: Call) -> Response:
         params = await self._read_params(call, "key-marker", "version-id-marker")
@@ -71,12 +76,12 @@ class Lists:
         if page.is_truncated:
             key, item = page.entries[-1]
             about.append(("NextKeyMarker", params.text(key)))
-            about += [("NextVersionIdMarker", _version_id(item))] if item else []
-        for (key, item), is_latest, is_deletion in found[: params.limit]:
+            about += [("NextVersionIdMarker", found[params.limit - 1].id)] if item else []
+        for (key, item), version_id, is_latest, is_deletion in found[: params.limit]:
             if item:
-                which: list[Node] = [("VersionId", _version_id(item)), ("IsLatest", "true" if is_latest else "false")]
+                which = to_markup([("VersionId", version_id), ("IsLatest", "true" if is_latest else "false")])
                 facts = params.key_and_time(key, item) if is_deletion else params.facts(key, item)
-                about.append(("DeleteMarker" if is_deletion else "Version", [*which, *facts, OWNER]))
+                about.append(("DeleteMarker" if is_deletion else "Version", Markup(which + facts + _OWNER)))
         return answer("ListVersionsResult", [*params.head(page), *about, *params.folders(page)])
 
     async def _versions_after(self, params: _ListParams, marker: str, version: str) -> list[_Version]:
@@ -86,7 +91,7 @@ class Lists:
         found: list[_Version] = []
         if version and marker.startswith(params.prefix) and not common_prefix(marker, params.prefix, params.delimiter):
             found = await self._versions_of(params, marker)
-            ids = [_version_id(each.entry.item) for each in found if each.entry.item]
+            ids = [each.id for each in found]
             if version in ids:  # if the marker has expired, repeating versions is safer than omitting some
                 del found[: ids.index(version) + 1]
         while len(found) <= params.limit:  # again only if files have left the trash meanwhile
@@ -104,7 +109,8 @@ class Lists:
     async def _versions_of(self, params: _ListParams, key: str) -> list[_Version]:
         timeline = await self._tree.timeline(f"{params.bucket}/{key}")
         return [
-            _Version(ListedKey(key, each.item), index == 0, each.is_deletion) for index, each in enumerate(timeline)
+            _Version(ListedKey(key, Summary.of(each.item)), each.item.version or "null", index == 0, each.is_deletion)
+            for index, each in enumerate(timeline)
         ]
 
     async def _read_params(self, call: Call, *parameters: str) -> _ListParams:
@@ -147,21 +153,20 @@ class _ListParams:
         given = {"Delimiter": self.text(self.delimiter), "EncodingType": self._encoding}
         return found + [(name, text) for name, text in given.items() if text]
 
-    def listing(self, page: Page, about: Sequence[Node], *more: Node) -> Response:
-        """Return the response of ListObjects. `about` holds its paging elements, and `more` is added to each object."""
-        contents = [("Contents", [*self.facts(key, item), *more]) for key, item in page.entries if item]
+    def listing(self, page: Page, about: Sequence[Node], owner: str) -> Response:
+        """Return the response of ListObjects. `about` holds its paging elements, and `owner` is added to each object."""
+        contents = [("Contents", Markup(self.facts(key, item) + owner)) for key, item in page.entries if item]
         return answer("ListBucketResult", [*self.head(page), *about, *contents, *self.folders(page)])
 
     def folders(self, page: Page) -> Sequence[Node]:
         return [("CommonPrefixes", [("Prefix", self.text(key))]) for key, item in page.entries if not item]
 
-    def facts(self, key: str, item: Item) -> list[Node]:
-        etag = f'"{item.facts.etag}"'
-        return [*self.key_and_time(key, item), ("ETag", etag), ("Size", item.size_bytes), ("StorageClass", "STANDARD")]
+    def facts(self, key: str, item: Summary) -> str:
+        """Return an object's elements as XML. A page has thousands of them, for which nodes would be too slow."""
+        return (
+            f'{self.key_and_time(key, item)}<ETag>"{escaped(item.etag)}"</ETag><Size>{item.size_bytes}</Size>'
+            "<StorageClass>STANDARD</StorageClass>"
+        )
 
-    def key_and_time(self, key: str, item: Item) -> list[Node]:
-        return [("Key", self.text(key)), ("LastModified", format_instant(modified_ms(item)))]
-
-
-def _version_id(item: Item) -> str:
-    return item.version or "null"
+    def key_and_time(self, key: str, item: Summary) -> str:
+        return f"<Key>{escaped(self.text(key))}</Key><LastModified>{_format_time(item.modified_ms)}</LastModified>"

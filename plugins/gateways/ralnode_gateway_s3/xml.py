@@ -18,24 +18,35 @@ Node: TypeAlias = "tuple[str, str | int | Sequence[Node]]"
 _SPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 _CONTROL: Final = re.compile("[\x00-\x08\x0b-\x1f\ufffe\uffff\ud800-\udfff]")
 """The characters that are replaced on output, because XML cannot carry them unchanged."""
+_needs_change: Final = re.compile(f"[&<>{_CONTROL.pattern[1:]}").search
+
+
+class Markup(str):
+    """The content of an element that is XML already, and is written unchanged."""
+
+    __slots__ = ()
 
 
 def write(name: str, content: str | int | Sequence[Node]) -> bytes:
     """Return a whole document in S3's namespace. An error document has no namespace."""
-    text = "".join(_written((name, content)))
+    text = to_markup([(name, content)])
     space = "" if name == "Error" else f" xmlns={_SPACE!r}"
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{text.replace(">", f"{space}>", 1)}'.encode()
 
 
-def _written(node: Node) -> Iterable[str]:
-    name, content = node
-    yield f"<{name}>"
-    if isinstance(content, (str, int)):
-        yield _CONTROL.sub("\ufffd", escape(str(content)))
-    else:
-        for each in content:
-            yield from _written(each)
-    yield f"</{name}>"
+def escaped(text: str) -> str:
+    return _CONTROL.sub("\ufffd", escape(text)) if _needs_change(text) else text
+
+
+def to_markup(nodes: Iterable[Node]) -> str:
+    parts = []
+    for name, content in nodes:
+        if isinstance(content, str):
+            text = content if isinstance(content, Markup) else escaped(content)
+        else:
+            text = str(content) if isinstance(content, int) else to_markup(content)
+        parts.append(f"<{name}>{text}</{name}>")
+    return "".join(parts)
 
 
 def read(data: bytes, name: str) -> ElementTree.Element:

@@ -6,9 +6,9 @@ shortens the history that the pool's owner sees.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from ralnode.api.roles.tree import ANY, Condition, Item, Tree
 
@@ -24,8 +24,49 @@ class FileVersion:
     is_deletion: bool = False
 
 
+class Summary(NamedTuple):
+    """The attributes of an `Item` that an object store lists. They are much quicker to read than the whole item."""
+
+    path: str
+    is_folder: bool
+    size_bytes: int
+    etag: str
+    modified_ms: int
+    """The time when the version was written, or else its time of modification."""
+    is_marked: bool = False
+    is_vacant: bool = False
+
+    @classmethod
+    def of(cls, item: Item) -> Summary:
+        modified_ms = item.written_ms or item.facts.mtime_ms
+        return cls(
+            item.path, item.is_folder, item.size_bytes, item.facts.etag, modified_ms, item.is_marked, item.is_vacant
+        )
+
+    @property
+    def name(self) -> str:
+        return self.path.rpartition("/")[2]
+
+
+class FolderPage(NamedTuple):
+    """Consecutive entries of a folder, and whether no others follow them."""
+
+    items: Sequence[Summary]
+    is_last: bool
+
+
 class VersionedTree(Tree, Protocol):
     """Extends `Tree` with what a key for programs may do with history. Raises what `Tree` raises."""
+
+    async def summarize(
+        self, folder: str, start: str = "", limit: int = 1000, *, is_deep: bool = False
+    ) -> Mapping[str, FolderPage]:
+        """List a folder as `list` does, and return the page under the folder's path.
+
+        With `is_deep`, the first pages of subfolders may come too. The walk then goes depth first, and `limit` counts
+        the entries of all pages. At most as many entered folders may come on top.
+        """
+        ...
 
     async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         """List a folder as `list` does, with the deleted files that are still kept and the folders that have some.

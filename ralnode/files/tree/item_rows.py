@@ -10,13 +10,25 @@ import base64
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
-from typing import Protocol, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
-from ralnode.api import ChangedError, Condition, Facts, Instant, Item, NotFoundError, UsageError
+from ralnode.api import (
+    ChangedError,
+    Condition,
+    Facts,
+    FolderPage,
+    Instant,
+    Item,
+    NotFoundError,
+    Root,
+    Summary,
+    UsageError,
+)
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.folders import given_facts, is_marked, is_vacant
-from ralnode.namespace.model.hide_markers import original_of
-from ralnode.namespace.model.rows import Dot, Kind, Row, clamp_time, decode_facts, encode_facts
+from ralnode.namespace.model.hide_markers import may_have_original, original_of
+from ralnode.namespace.model.rows import Dot, Kind, Row, clamp_time, decode_etag, decode_facts, encode_facts
+from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.timeline import visible
 from ralnode.namespace.write.batch import WriteBatch
@@ -103,6 +115,52 @@ def list_items(txn: ReadTransaction, folder: str, start: str, limit: int) -> Seq
     return found[:limit]
 
 
+def summarize(txn: ReadTransaction, top: str, start: str, limit: int, *, is_deep: bool) -> dict[str, FolderPage]:
+    """Return the pages of `VersionedTree.summarize`. The walk enters no folder that is vacant or was added by its CID."""
+    items: dict[str, list[Summary]] = {top: []}
+    levels = {top: txn.entries(top, start, _summary_or_entry)}
+    left_count = limit
+    try:
+        while levels and left_count > 0:
+            folder = next(reversed(levels))
+            for entry in levels[folder]:
+                may_enter = False
+                if isinstance(entry, Summary):
+                    items[folder].append(entry)
+                elif (item := _shown(txn, entry)) is not None:
+                    items[folder].append(Summary.of(item))
+                    is_imported = entry.row is not None and entry.row.content.kind is Kind.DAG
+                    may_enter = is_deep and item.is_folder and not (item.is_vacant or is_imported)
+                else:
+                    continue
+                if not may_enter or len(items) > limit:
+                    left_count -= 1
+                if may_enter:
+                    items[entry.path] = []
+                    levels[entry.path] = txn.entries(entry.path, "", _summary_or_entry)
+                if may_enter or not left_count:
+                    break
+            else:
+                del levels[folder]
+    finally:
+        for entries in levels.values():
+            entries.close()
+    return {folder: FolderPage(found, folder not in levels) for folder, found in items.items()}
+
+
+def _summary_or_entry(table: Table, path: str, columns: Sequence[Any]) -> Summary | DirEntry:
+    """Convert the `COLUMNS` of an ordinary file without building its row and its item, which take most of the time."""
+    _, _, _, _, kind, root, size_bytes, _, _, _, _, _, facts, born, *_ = columns
+    table.check_row(columns)
+    if kind == Kind.FILE and born and not may_have_original(facts):
+        return Summary(path, False, size_bytes, decode_etag(facts) or _derived_etag(root), born)
+    return DirEntry(path, table.row(columns))
+
+
+def _derived_etag(root: Root) -> str:
+    return f"{root[-16:].hex()}-0"
+
+
 def _shown(txn: ReadTransaction, dir_entry: DirEntry) -> Item | None:
     """Convert an entry; return None for a symbolic link, which gateways do not show."""
     if dir_entry.row is not None and dir_entry.row.content.kind is Kind.LINK:
@@ -121,7 +179,7 @@ def item_of(path: str, row: Row | None) -> Item:
         return Item(path, is_folder=True, facts=given_facts(facts), is_marked=is_marked(row))
     first, born = original_of(row)
     if not (facts.mtime_ms and facts.etag):
-        facts = replace(facts, mtime_ms=facts.mtime_ms or born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0")
+        facts = replace(facts, mtime_ms=facts.mtime_ms or born, etag=facts.etag or _derived_etag(row.content.root))
     restored_ms = 0 if first == row.id else row.born
     size_bytes, root = row.content.size_bytes, row.content.root
     return Item(path, False, size_bytes, facts, root, version_of(first), written_ms=born, restored_ms=restored_ms)

@@ -8,7 +8,7 @@ and delete, are implemented here; each change is one transaction of the namespac
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import Final, NamedTuple
@@ -18,6 +18,7 @@ from ralnode.api import (
     NO_FACTS,
     Condition,
     Facts,
+    FolderPage,
     Instant,
     Item,
     NotEmptyError,
@@ -51,6 +52,7 @@ from ralnode.files.tree.item_rows import (
     item_of,
     list_items,
     require_item,
+    summarize,
     version_of,
     version_rows,
 )
@@ -178,10 +180,19 @@ class NodeTree:
             return False
 
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
+        await self._open_folder(folder)
+        return await self._namespace.read(partial(list_items, folder=folder, start=start, limit=limit))
+
+    async def summarize(
+        self, folder: str, start: str = "", limit: int = 1000, *, is_deep: bool = False
+    ) -> Mapping[str, FolderPage]:
+        await self._open_folder(folder)
+        return await self._namespace.read(lambda txn: summarize(txn, folder, start, limit, is_deep=is_deep))
+
+    async def _open_folder(self, folder: str) -> None:
         if not (await self.stat(folder)).is_folder:
             raise OccupiedError(f"{folder} is a file, no folder")
         await self._namespace.expander.expand_above(joined(folder, "-"))
-        return await self._namespace.read(partial(list_items, folder=folder, start=start, limit=limit))
 
     async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         try:

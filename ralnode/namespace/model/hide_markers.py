@@ -56,11 +56,16 @@ class Original(NamedTuple):
     born: int
 
 
+def may_have_original(facts: bytes) -> bool:
+    """Tell whether `original_of` needs to decode these facts."""
+    return facts.startswith(_WITH_ORIGINAL)
+
+
 def original_of(row: Row) -> Original:
     """Return the id and date of the version that a row restores, or else the row's own. A reference that was merely
     copied with the facts of a row of another birth time is ignored.
     """
-    if row.facts.startswith(_WITH_ORIGINAL):
+    if may_have_original(row.facts):
         with suppress(ValueError):
             since, writer, number, born = fields.array(fields.array(dagcbor.decode(row.facts), "facts")[7], "it", 4)[:4]
             if since == row.born:

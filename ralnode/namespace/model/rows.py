@@ -156,6 +156,12 @@ _decode_recent_facts: Final = lru_cache(maxsize=64)(_decode_facts)
 """`_decode_facts` with a cache, because one change decodes the same few facts many times."""
 
 
+def decode_etag(data: bytes) -> str:
+    """Return the ETag in the facts of a stored row, or "". Unlike `decode_facts`, this does not check the other fields."""
+    values = dagcbor.decode(data) if data and not data.startswith(_TIME_ONLY_HEAD) else ()
+    return str(values[4]) if len(values) > 4 else ""
+
+
 def decode_mtime(data: bytes) -> int:
     """Return the time of modification in a row's facts. For the usual dates this is much faster than `decode_facts`."""
     if data[1:2] == b"\x1b" and 0x80 < data[0] < 0x98:  # a short CBOR array that begins with a number of eight bytes

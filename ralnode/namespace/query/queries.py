@@ -7,14 +7,14 @@ copy appears under its own name.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import cached_property
 from heapq import merge
 from itertools import islice
-from operator import itemgetter
-from typing import TypeVar
+from operator import attrgetter, itemgetter
+from typing import Any, Protocol, TypeVar
 
 from ralnode.namespace.model.authors import ended_by, written_by
 from ralnode.namespace.model.encodings import HIDDEN, HIDDEN_ROW
@@ -47,6 +47,21 @@ class DirEntry:
     @property
     def is_folder(self) -> bool:
         return self.row is None or self.row.content.kind in (Kind.FOLDER, Kind.DAG)
+
+
+class _Entry(Protocol):
+    @property
+    def path(self) -> str: ...
+
+    @property
+    def is_folder(self) -> bool: ...
+
+
+type _Convert[E] = Callable[[Table, str, Sequence[Any]], E]
+
+
+def _dir_entry(table: Table, path: str, columns: Sequence[Any]) -> DirEntry:
+    return DirEntry(path, table.row(columns))
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,22 +134,28 @@ class ReadTransaction:
         The order is the byte order of `name` for files and `name/` for folders. The cost depends on the page's size,
         not on the folder's.
         """
-        with closing(self._in_order(folder, start)) as items:
-            return list(islice((each for each in items if not each.path.startswith(HIDDEN)), limit))
+        with closing(self.entries(folder, start, _dir_entry)) as entries:
+            return list(islice(entries, limit))
 
-    def _in_order(self, folder: str, start: str) -> Generator[DirEntry]:
-        """Yield a folder's entries in the order of `page`. `a/` sorts after `a-b`, so each subfolder is held back until
-        no earlier name can follow.
+    def entries[E: _Entry](self, folder: str, start: str, convert: _Convert[E]) -> Generator[E | DirEntry]:
+        """Yield a folder's entries in the order of `page`. `convert` makes an entry from a path and its `COLUMNS`.
+
+        `a/` sorts after `a-b`, so each subfolder is held back until no earlier name can follow.
         """
         name, _, rest = start.partition("/")
         start = name + "0" if rest else start  # "0" comes after "/"
-        waiting: list[DirEntry] = []
+        waiting: list[E | DirEntry] = []
         for cut, char in enumerate(start):
             if cut and (char < "/" or start[cut:] == "/"):
-                entry = self.stat(joined(folder, start[:cut]))
-                waiting += [entry] if entry is not None and entry.is_folder else []
-        with closing(self._files(folder, start)) as files, closing(self._folders(folder, start)) as folders:
-            for entry in merge(files, folders, key=lambda each: each.path.encode()):
+                above = self.stat(joined(folder, start[:cut]))
+                if above is not None and above.is_folder and not above.path.startswith(HIDDEN):
+                    waiting.append(above)
+        with closing(self._files(folder, start, convert)) as files, closing(self._folders(folder, start)) as folders:
+            # Python orders texts as SQLite orders their UTF-8.
+            ordered: Iterable[E | DirEntry] = merge(files, folders, key=attrgetter("path"))
+            for entry in ordered:
+                if entry.path.startswith(HIDDEN):
+                    continue
                 while waiting and not _comes_before(entry.path, waiting[-1].path):
                     yield waiting.pop()
                 if not entry.is_folder:
@@ -143,12 +164,13 @@ class ReadTransaction:
                     waiting.append(entry)
         yield from reversed(waiting)
 
-    def _files(self, folder: str, start: str) -> Generator[DirEntry]:
+    def _files[E](self, folder: str, start: str, convert: _Convert[E]) -> Generator[E]:
         """Yield the entries of a folder that have a row, including subfolders, in the order of their names."""
         query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.shown >= ? ORDER BY r.shown"
+        prefix = joined(folder, "")
         with closing(self.table.db.execute(query, (folder, start))) as rows:
-            for name, *row in rows:
-                yield DirEntry(joined(folder, name), self.table.row(row))
+            for row in rows:
+                yield convert(self.table, prefix + row[0], row[1:])
 
     def _folders(self, folder: str, start: str) -> Generator[DirEntry]:
         """Yield the nonempty subfolders in the order of their names, some of them twice. Each costs one index

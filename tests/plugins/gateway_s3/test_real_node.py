@@ -5,11 +5,21 @@ from __future__ import annotations
 import asyncio
 import io
 import random
+from contextlib import suppress
 
 import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
-from pools.home_nodes import Home
+from names.tree_contract import write
+from pools.home_nodes import Home, add
+
+from ralnode.api import Facts, RalnodeError
+from ralnode.files.ingest import AddOptions
+from ralnode.files.ingest.publish import added_by_root
+from ralnode.namespace.model import conflicts
+from ralnode.namespace.model.rows import Content, Kind, encode_facts
+from ralnode.testing.memory_tree import MemoryTree
+from ralnode_gateway_s3.listing import keys
 
 MIB = 1 << 20
 
@@ -90,3 +100,94 @@ async def test_an_upload_that_gave_way_is_no_longer_listed_and_cannot_go_on(conn
             await s3.complete_multipart_upload(**upload, MultipartUpload=parts)
         with pytest.raises(ClientError, match="NoSuchUpload"):
             await s3.upload_part(**upload, PartNumber=2, Body=b"x")
+
+
+async def fill_at_random(attic, dice) -> None:
+    """Fill the bucket `b` with every kind of entry, under names that sort around `/`."""
+    tree = attic.api.tree
+
+    def make_path():
+        return "/".join(
+            ["b", *("".join(dice.choices("a -0&é😀", k=dice.randint(1, 2))) for _ in range(dice.randint(1, 3)))]
+        )
+
+    async def put(path):
+        return await write(tree, path, dice.randbytes(dice.randrange(9)))
+
+    async def put_rows(path, *contents):
+        def change(batch):
+            batch.put(path, contents[0], encode_facts(Facts(1_700_000_000_000, target="x" * (not contents[0].root))))
+            for content in contents[1:]:
+                batch.rows.insert_live(path, content, b"")
+                conflicts.resolve_one(batch.table, path)
+
+        await attic.writes.namespace_db.change(change)
+
+    async def delete(path):
+        await put(f"{path}/x")
+        await tree.delete(f"{path}/x")
+
+    async def restore(path):
+        await put(path)
+        await tree.withdraw(path, [(await put(path)).version])
+
+    async def rename(path):
+        await put(f"{path}/x")
+        await tree.rename(path, make_path())
+
+    one, other = [Content(Kind.FILE, (await write(tree, f"b/{name}", name.encode())).cid, 1, 1, 1, 1) for name in "xy"]
+    steps = [put, put, delete, restore, rename, tree.make_folder, tree.mark_folder]
+    steps += [lambda path, each=each: put_rows(path, *each) for each in ([one], [one, other], [Content(Kind.LINK)])]
+    for step in steps * 5:
+        with suppress(RalnodeError):
+            await step(make_path())
+
+
+class ItemsOnly:
+    """A tree that makes its summaries from whole items, one folder at a time."""
+
+    summarize = MemoryTree.summarize
+
+    def __init__(self, tree):
+        self.list, self.stat = tree.list, tree.stat
+
+
+async def test_deep_summaries_list_what_the_items_of_each_folder_do(tmp_path) -> None:
+    dice = random.Random(1)
+    async with Home(tmp_path / "home").node("attic", "60 MB") as attic:
+        await fill_at_random(attic, dice)
+        (tmp_path / "album").mkdir()
+        await add(attic, tmp_path / "album" / "photo", 5, to="album")
+        root = await attic.folders.cid_of("album")
+        await attic.publish(added_by_root(root, await attic.dag.walk(root), AddOptions("imported", to="b")))
+        everything = [entry.key for entry in (await keys(attic.api.tree, "b", "", "", 1000)).entries]
+        assert "imported/photo" in everything
+        assert any("(from " in key for key in everything)
+        assert everything == sorted(set(everything))
+        for after in ["", *everything]:
+            prefix = dice.choice(["", after[: dice.randrange(6)]])
+            asked = ("b", prefix, after[: dice.choice([2, 99, 99])], dice.choice([1, 2, 5, 1000]))
+            delimiter = dice.choice(["", "", "", "/", "-"])
+            expected = await keys(ItemsOnly(attic.api.tree), *asked, delimiter=delimiter)
+            assert await keys(attic.api.tree, *asked, delimiter=delimiter) == expected
+
+
+async def test_a_page_takes_one_query_and_reads_no_rows_beyond_itself(tmp_path, monkeypatch) -> None:
+    for number in range(200):
+        (tmp_path / "b" / f"{number // 5:02}").mkdir(parents=True, exist_ok=True)
+        (tmp_path / "b" / f"{number // 5:02}" / str(number)).touch()
+    async with Home(tmp_path / "home").node("attic", "60 MB") as attic:
+        await add(attic, tmp_path / "b")
+        answers, summarize = [], attic.tree.summarize
+
+        async def counted(*arguments, **options):
+            answers.append(await summarize(*arguments, **options))
+            return answers[-1]
+
+        monkeypatch.setattr(attic.tree, "summarize", counted)
+        assert len((await keys(attic.api.tree, "b", "", "", 50)).entries) == 50
+        (pages,) = answers
+        assert sum(len(page.items) for page in pages.values()) == 51 + 11
+        answers.clear()
+        assert len((await keys(attic.api.tree, "b", "", "02/12", 50)).entries) == 50
+        assert len(answers) == 3, "the folder of the marker is found, then finished, and then come all others"
