@@ -22,6 +22,7 @@ UNWANTED = {
     "add note": ("rich", "ralnode.api.model", "ralnode.api.status", "ralnode.api.tree_answers"),
     "cat note": ("rich", "ralnode.api.model", "ralnode.api.status", "ralnode.api.tree_answers"),
     "status --json": ("rich", "ralnode.api.tree_answers"),
+    "get note -o back": ("rich",),
     "ls note --json": ("rich",),
     "ls note": ("rich.progress", "rich.live"),
     "status": ("rich.progress", "rich.live"),

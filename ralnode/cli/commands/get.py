@@ -5,27 +5,27 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, NoReturn
+from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
-from rich.text import Text
 
 from ralnode.api import UnavailableError, UsageError
 from ralnode.api.past import PastState
 from ralnode.api.tree_answers import ListingLine
-from ralnode.cli.console import console
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.download_writer import Tally, check_target, unpack
-from ralnode.cli.output import show, show_json, show_notes
+from ralnode.cli.output import show, show_json, show_notes, show_text
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean, count, files
 from ralnode.protocol.frames import Unreadable
 from ralnode.protocol.jsonable import from_jsonable
-from ralnode.protocol.listings import PastNote
 from ralnode.text.past_text import describe_past, describe_unheard
 from ralnode.util.filenames import unescape_name
 from ralnode.util.quantities import format_size
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ def command(
     client = node_client(ctx)
     first = next(iter(client.lines("GET", "/v1/list", {"ref": reference})))
     top = from_jsonable(ListingLine, first)
-    past = from_jsonable(PastNote, first).past
+    past = from_jsonable(PastState, first["past"]) if "past" in first else None
     target = _target(reference, top, output)
     check_target(target, force=force)
     refused: list[str] = []
@@ -101,7 +101,7 @@ def _report_incomplete(ctx: typer.Context, got: GetResult) -> NoReturn:
         for each in got.unreadable:
             typer.echo(clean(f"not saved: {each.path or '.'}{'/' * each.is_folder}: {each.reason}"), err=True)
         if got.file_count:
-            console().print(_format(got))
+            show_text(_format(got))
     has_folders = any(each.is_folder for each in got.unreadable)
     missing = files(len(got.unreadable)) if has_folders else count(len(got.unreadable), "file")
     saved = (
@@ -126,8 +126,11 @@ def _target(reference: str, top: ListingLine, output: Path | None) -> Path:
     return output
 
 
-def _format(got: GetResult) -> Text:
-    text = Text(f"{clean(got.path)}  {format_size(got.size_bytes)}")
-    if got.modes_refused_count:
-        text.append(f"\nThis file system did not keep the permissions of {files(got.modes_refused_count)}.", "yellow")
-    return text
+def _format(got: GetResult) -> RenderableType:
+    text = f"{clean(got.path)}  {format_size(got.size_bytes)}"
+    if not got.modes_refused_count:
+        return text
+    from rich.text import Text
+
+    warning = f"\nThis file system did not keep the permissions of {files(got.modes_refused_count)}."
+    return Text.assemble(text, (warning, "yellow"))
