@@ -158,7 +158,9 @@ _decode_recent_facts: Final = lru_cache(maxsize=64)(_decode_facts)
 
 def decode_etag(data: bytes) -> str:
     """Return the ETag in the facts of a stored row, or "". Unlike `decode_facts`, this does not check the other fields."""
-    values = dagcbor.decode(data) if data and not data.startswith(_TIME_ONLY_HEAD) else ()
+    if not data or data.startswith(_TIME_ONLY_HEAD):
+        return ""
+    values = dagcbor.decode(data)
     return str(values[4]) if len(values) > 4 else ""
 
 
