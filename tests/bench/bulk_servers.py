@@ -53,8 +53,7 @@ class Servers:
         os.sync()
         before = self._cpu_seconds()
         wall_seconds = seconds(work)
-        self.wait_for_rest()
-        return Cost(wall_seconds, self._cpu_seconds() - before)
+        return Cost(wall_seconds, self.wait_for_rest() - before)
 
     def copy(self, folder: Path, source: Path) -> Cost:
         """Copy a file or a folder into a folder of these servers."""
@@ -83,8 +82,17 @@ class Servers:
         before = self._cpu_seconds()
         return Cost(seconds(work), self._cpu_seconds() - before)
 
-    def wait_for_rest(self) -> None:
-        wait_for(lambda: self._is_quiet() and self.has_copies(), 900, "the servers to rest", pause_seconds=0)
+    def wait_for_rest(self) -> float:
+        """Return the CPU time at rest. It leaves out the last question for the copies, which would distort a short job."""
+        readings = []
+
+        def is_at_rest() -> bool:
+            is_quiet = self._is_quiet()
+            readings.append(self._cpu_seconds())
+            return is_quiet and self.has_copies()
+
+        wait_for(is_at_rest, 900, "the servers to rest", pause_seconds=0)
+        return readings[-1]
 
     def _is_quiet(self) -> bool:
         before = self._cpu_seconds()
