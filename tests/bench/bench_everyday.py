@@ -43,7 +43,7 @@ from releases.installed import RELEASES, release
 MIB = 1 << 20
 WRITER = 0
 TREE_FILES, COMMITS, DATABASE_MB, LOG_MIB, PATCHED_MIB, PATCHES = sized(
-    (1000, 50, 30, 21, 128, 1000), (12, 2, 2, 2, 3, 5)
+    (2000, 50, 30, 21, 128, 1000), (12, 2, 2, 2, 3, 5)
 )
 WARM_UP_COMMITS = sized(20, 2)
 """The commits after which a file counts as one that is edited again and again."""
@@ -92,15 +92,18 @@ class Side:
         return clients.ru_utime + clients.ru_stime + samba_seconds, sum(map(written_bytes, self.servers.pids()))
 
 
-def make_tree(source, dice):
+def make_tree(source, dice, file_count=TREE_FILES):
     """Make small files in folders of unequal sizes and depths."""
     folders = [source]
-    for number in range(TREE_FILES // 25 + 1):
+    for number in range(file_count // 25 + 1):
         folders.append(dice.choice(folders[:8]) / f"{dice.randbytes(3).hex()} {number}")
         folders[-1].mkdir(parents=True)
     weights = [dice.paretovariate(2) for _ in folders]
-    for folder in dice.choices(folders, weights, k=TREE_FILES):
+    for folder in dice.choices(folders, weights, k=file_count):
         (folder / f"{dice.randbytes(5).hex()}.txt").write_bytes(dice.randbytes(round(2 ** dice.uniform(6, 14))))
+
+
+make_half_tree = partial(make_tree, file_count=TREE_FILES // 2)
 
 
 def make_file(size_mib, source, dice):
@@ -214,8 +217,8 @@ class Job(NamedTuple):
 
 
 JOBS = {
-    "rm": Job("CPU of rm -r in the mount", "cpu_seconds", 0.3, make_tree, removing),
-    "smb-rm": Job("CPU of rm -r over SMB", "cpu_seconds", 0.6, make_tree, removing_over_smb),
+    "rm": Job("CPU of rm -r in the mount", "cpu_seconds", 0.3, make_half_tree, removing),
+    "smb-rm": Job("CPU of rm -r over SMB", "cpu_seconds", 0.6, make_half_tree, removing_over_smb),
     "rsync": Job("CPU of rsync of an unchanged tree", "cpu_seconds", 0.35, make_tree, syncing),
     "append": Job("bytes written for appended lines", "written_mib", 0.2, partial(make_file, LOG_MIB), appending),
     "sqlite": Job("bytes written for SQLite commits", "written_mib", 0.2, make_database, committing),
