@@ -74,6 +74,8 @@ class WantedBlocks:
     """Whether to search the peers' caches for raw blocks that have left the pool. A file that was opened by its name needs
     this, since its version may expire while it is read. A request by CID must not use it to reach deleted files.
     """
+    from_peers: set[BlockKey] = field(default_factory=set)
+    """`BlockFinder.get` adds the keys for which it turns to the peers."""
 
 
 @dataclass(slots=True, eq=False)
@@ -134,6 +136,7 @@ class BlockFinder:
         async def from_others(keys: Sequence[BlockKey]) -> Blocks:
             if wanted.is_local_only:
                 return {}
+            wanted.from_peers.update(keys)
             return await self._from_others(dict.fromkeys(keys, author), searches_caches=wanted.searches_caches)
 
         return await self._get(wanted, self._stored, from_others)

@@ -50,13 +50,14 @@ class FakeNode:
         self.files[request.path] = b"".join(leaves[index] for index in sorted(leaves)) or data[0]
         return Reply(messages.Written(MountEntry(request.path, FILE, b"root"), ()).to_wire(), b"")
 
-    async def fetch(self, cid, offset, size_bytes, _draft):
-        return self.leaves[cid][offset : offset + size_bytes]
-
-    async def read(self, _root, _content_bytes, _offset, size_bytes):
-        if size_bytes > 0:
+    async def fetch(self, cid, offset, size_bytes, _draft=0, purpose="read"):
+        data = self.leaves.get(cid, b"")[offset : offset + size_bytes]
+        if len(data) < size_bytes:
             raise NodeRefusal(errno.EIO, "the content is on no machine that is online")
-        return []
+        return b"" if purpose == "check" else data
+
+    async def read(self, root, _content_bytes, offset, size_bytes):
+        return [await self.fetch(root, offset, size_bytes)] if size_bytes > 0 else []
 
 
 class Lab:
@@ -92,7 +93,24 @@ async def test_a_mount_holds_only_what_the_peer_takes_in_a_few_seconds(lab, piec
     film = lab.file("film")
     for end in range(messages.LEAF_BYTES // 2, 30 * messages.LEAF_BYTES, messages.LEAF_BYTES // 2):
         await lab.write(film, end - piece_bytes, os.urandom(piece_bytes))
-        assert film.editable().content.leaves.held_bytes <= 7 * messages.LEAF_BYTES
+        assert film.editable().content.backlog_bytes <= 7 * messages.LEAF_BYTES
+
+
+async def test_scattered_writes_store_each_leaf_once_and_an_unreadable_leaf_fails_its_write(lab):
+    expected = bytearray(os.urandom(MIB) * 80)
+    lab.node.leaves[b"old"] = bytes(expected)
+    file = lab.file("image", b"old", 81 * MIB)
+    for number in range(3 * 80):
+        offset = number % 80 * MIB + number * 10
+        await lab.write(file, offset, b"x" * 1000)
+        expected[offset : offset + 1000] = b"x" * 1000
+    content = file.edits.content
+    assert content.leaves.held_bytes < 9 * MIB
+    assert await content.read(50 * MIB + 600, 2000) == [expected[50 * MIB + 600 : 50 * MIB + 2600]]
+    with fails_with(errno.EIO):
+        await lab.write(file, 80 * MIB + 1, b"x")
+    await lab.editor.commit(file)
+    assert (lab.node.files["image"] == expected, content.leaves.sent_bytes) == (True, 72 * MIB)
 
 
 @pytest.mark.slow
@@ -171,6 +189,7 @@ async def test_failed_attempts_take_no_further_memory_and_end_the_reservation(la
     lab.node.failing.add("image")
     with fails_with(errno.EIO):
         await lab.editor.commit(file)
-    count = lab.node.reservation_count
+    count, held_bytes = lab.node.reservation_count, file.edits.content.leaves.held_bytes
+    assert held_bytes < MIB
     await lab.write(file, 0, b"y")
-    assert (file.edits.content.leaves.held_bytes, lab.node.reservation_count) == (40, count + 1)
+    assert (file.edits.content.leaves.held_bytes, lab.node.reservation_count) == (held_bytes, count + 1)

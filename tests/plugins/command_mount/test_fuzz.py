@@ -146,12 +146,14 @@ def values_of(hint, name=""):
     """Return a strategy for values of a type. Most are plausible, so that a request gets past the first checks."""
     if dataclasses.is_dataclass(hint):
         return st.builds(hint, **{key: values_of(each, key) for key, each in get_type_hints(hint).items()})
-    if hint in (Attributes | None, messages.Anchor | None, messages.Unfinished | None):
+    if hint in (Attributes | None, HexBytes | None, messages.Anchor | None, messages.Unfinished | None):
         return st.none() | values_of(get_args(hint)[0])
     if get_origin(hint) is tuple:
         return st.lists(values_of(get_args(hint)[0]), max_size=2).map(tuple)
     if get_origin(hint) is dict:
         return mostly(st.just({}), st.dictionaries(TEXTS, TEXTS, max_size=1))
+    if hint is messages.ReadPurpose:
+        return st.sampled_from(["read", "check", "build"])
     if hint is int:
         return mostly(MODES if name == "mode" else st.sampled_from([0, 0, 5, 2 * MIB]), NUMBERS)
     if hint is str:

@@ -1,4 +1,4 @@
-"""The node's shortcut for reads within one leaf returns the right bytes, and leaves all else to the general reader."""
+"""The node's shortcut for reads of raw leaves returns the right bytes, and leaves all else to the general reader."""
 
 import asyncio
 import random
@@ -12,6 +12,7 @@ from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
 from ralnode.dag.build import FileBuilder, make_leaf
 from ralnode.dag.profile import V0_2015, V1_2025
+from ralnode_command_mount.messages import Read
 from ralnode_command_mount.node.ranges import Ranges
 
 LEAF_BYTES = 1000
@@ -29,7 +30,7 @@ class StoredFile:
         interior = builder.add_all([leaf for leaf, _ in leaves])
         built, last = builder.finish()
         self.root, self.fetched = built.cid, []
-        self.request_count = 0
+        self.request_count, self.is_remote = 0, False
         self.blocks = {block.key: block.data for block in (*(block for _, block in leaves), *interior, *last)}
         reading, writes = SimpleNamespace(reader=self), SimpleNamespace(finder=self)
         self.ranges = Ranges(SimpleNamespace(namespace=reading, writes=writes, engine=SimpleNamespace(content_set={})))
@@ -37,6 +38,7 @@ class StoredFile:
     async def get(self, wanted):
         self.fetched += wanted.keys
         self.request_count += 1
+        wanted.from_peers.update(wanted.keys if self.is_remote else ())
         if not self.blocks.keys() >= set(wanted.keys):
             raise UnavailableError("no machine has the block")
         return [self.blocks[key] for key in wanted.keys]
@@ -60,9 +62,38 @@ def test_a_range_within_a_leaf_is_read_with_one_fetch_once_the_nodes_above_are_k
     assert len(file.fetched) == len(interior) + len(ranges)
 
 
-@pytest.mark.parametrize(("offset", "size_bytes"), [(999, 2), (8999, 2), (29_000, 124), (len(CONTENT), 1)])
-def test_a_range_that_leaves_its_leaf_goes_to_the_general_reader(offset, size_bytes):
+@pytest.mark.parametrize(("offset", "size_bytes"), [(2999, 2), (8999, 2), (29_000, 124), (len(CONTENT), 1)])
+def test_a_range_that_leaves_its_parent_goes_to_the_general_reader(offset, size_bytes):
     assert StoredFile(V1_2025).read(offset, size_bytes) == GENERAL
+
+
+def test_a_range_across_adjacent_leaves_is_read_with_one_request():
+    file = StoredFile(V1_2025)
+    file.read(0, 1)
+    file.request_count = 0
+    assert (file.read(999, 1500), file.request_count) == (CONTENT[999:2499], 1)
+
+
+def test_small_reads_of_a_remote_leaf_fetch_it_once_while_it_fits_into_the_cache(monkeypatch):
+    monkeypatch.setattr("ralnode_command_mount.node.ranges._REMOTE_BYTES_MAX", 2 * LEAF_BYTES)
+    file = StoredFile(V1_2025)
+    file.is_remote = True
+    for offset in (5, 1005, 50, 1050, 500, 2005, 1500):
+        assert file.read(offset, 9) == CONTENT[offset : offset + 9]
+    assert len([key for key in file.fetched if cids.codec_of(key) == cids.RAW]) == 4
+
+
+def test_small_reads_of_a_remote_file_of_one_leaf_fetch_it_once():
+    file = StoredFile(V1_2025)
+    file.is_remote, file.root = True, next(iter(file.blocks))
+    assert ([file.read(5, 9), file.read(500, 9)], file.request_count) == ([CONTENT[5:14], CONTENT[500:509]], 1)
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+async def test_a_check_returns_only_a_remote_leaf(is_remote):
+    file = StoredFile(V1_2025)
+    file.is_remote = is_remote
+    assert await file.ranges.answer(Read(file.root, 0, 1000, purpose="check")) == [CONTENT[:1000]] * is_remote
 
 
 def test_leaves_that_are_not_raw_go_to_the_general_reader():

@@ -144,7 +144,7 @@ class Queries:
             raise OSError(errno.EINVAL, "a read must cover 1 byte to one leaf")
         if request.root == messages.MISSING_ROOT:
             raise OSError(errno.EIO, "this version of the file is no longer kept")
-        return await self._ranges.read(request.root, request.offset, request.size_bytes)
+        return await self._ranges.answer(request)
 
     async def snapshot_times(self, folder: str) -> list[int]:
         return await self._snapshots.times(folder)
