@@ -11,9 +11,9 @@ from random import Random
 
 import pytest
 from mounting.mounts import describe_tree, differences, needs_fuse, wait_for_tree
-from mounting.random_file_operations import MIB, apply_in_step
+from mounting.random_file_operations import MIB, apply_in_step, edit_in_step
 from pools.spawned_pool import write_tree
-from waits import LIMIT_SECONDS
+from waits import LIMIT_SECONDS, wait_for
 
 pytestmark = [pytest.mark.slow, needs_fuse]
 GIT = {
@@ -147,3 +147,19 @@ def test_an_editor_that_saves_by_renaming_leaves_the_last_text_and_keeps_the_oth
 def test_random_operations_have_the_results_of_a_local_disk(home, name, tmp_path, seed):
     apply_in_step(seed, 400, tmp_path, home.here / name)
     check_everywhere(home, name, describe_tree(tmp_path, with_times=False), with_times=False)
+
+
+@pytest.mark.parametrize("is_recut", [False, True])
+def test_random_edits_of_a_large_file_have_the_results_of_a_local_disk(home, name, tmp_path, is_recut):
+    local, mounted = tmp_path / "file", home.here / name / "file"
+    mounted.write_bytes(os.urandom(18 * MIB))
+
+    def edit_and_count_leaves():
+        with mounted.open("r+b") as file:
+            file.write(os.urandom(9))
+        return home.here.node.json("plan", "--why", f"{name}/file", "0")["leaf_count"]
+
+    wait_for(lambda: not is_recut or edit_and_count_leaves() == 18 * 16)
+    local.write_bytes(mounted.read_bytes())
+    edit_in_step(int(is_recut), 250, local, mounted)
+    wait_for(lambda: (home.there / name / "file").read_bytes() == local.read_bytes(), tolerated=(OSError,))

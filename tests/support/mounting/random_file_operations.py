@@ -9,6 +9,7 @@ _NAMES = ["a", "b", "c.txt", "d", "d/e", "d/f", "d/g", "d/g/h", "i", "i/j", "ü 
 _PLACES = [0, 1, 4096, MIB - 1, MIB, MIB + 1, 2 * MIB, 3 * MIB + 5]
 _LENGTHS = [1, 100, 4096, 70_000, MIB, MIB + 7]
 _OPEN_FLAGS = [os.O_CREAT, os.O_CREAT, os.O_CREAT | os.O_EXCL, os.O_CREAT | os.O_TRUNC, os.O_CREAT | os.O_APPEND, 0]
+_EDIT_WEIGHTS = {"pwrite": 40, "pread": 20, "drop cache": 10, "fsync": 1, "ftruncate": 0.5}
 _SLOTS = 3
 _CLOSED = 1 << 30
 """A descriptor that is not open."""
@@ -29,10 +30,10 @@ class _Side:
             os.close(self.descriptors.pop(slot))
 
 
-def _choose(random):
+def _choose(random, places=_PLACES, weights=None):
     """Return the name of an operation, and a function that applies it to a `_Side`."""
     name, other, slot = random.choice(_NAMES), random.choice(_NAMES), random.randrange(_SLOTS)
-    place, length, flags = random.choice(_PLACES), random.choice(_LENGTHS), random.choice(_OPEN_FLAGS)
+    place, length, flags = random.choice(places), random.choice(_LENGTHS), random.choice(_OPEN_FLAGS)
     data, mode = random.randbytes(length), random.choice([0o700, 0o755, 0o750, 0o1777, 0o711])
 
     def file(side):
@@ -58,7 +59,8 @@ def _choose(random):
         "setxattr": (1, lambda side: os.setxattr(side.top / name, "user.tag", data[:40])),
         "list": (2, lambda side: sorted(each.name for each in (side.top / name).parent.iterdir())),
     }
-    (kind,) = random.choices(list(operations), [weight for weight, _ in operations.values()])
+    weights = weights or {kind: weight for kind, (weight, _) in operations.items()}
+    (kind,) = random.choices(list(weights), list(weights.values()))
     return f"{kind} {name!a} {other!a} slot={slot} at={place} length={length} flags={flags:#o}", operations[kind][1]
 
 
@@ -81,6 +83,24 @@ def apply_in_step(seed, count, local, mounted):
             history.append(f"{text} -> {expected!r:.30}")
             is_same = found == expected
             assert is_same, f"seed {seed} gives {found!r:.60} after:\n" + "\n".join(history[-20:])
+    finally:
+        for side in sides:
+            for slot in range(_SLOTS):
+                side.close(slot)
+
+
+def edit_in_step(seed, count, local, mounted):
+    """Edit one large file in both places, with writes that are scattered over its leaves. Fail if a read differs."""
+    random, sides = Random(seed), (_Side(local.parent), _Side(mounted.parent))
+    for side, path in zip(sides, (local, mounted), strict=True):
+        side.descriptors = {slot: os.open(path, os.O_RDWR) for slot in range(_SLOTS)}
+    places = [index * MIB + place for index in range(local.stat().st_size // MIB - 3) for place in _PLACES]
+    try:
+        for _ in range(count):
+            text, operation = _choose(random, places, _EDIT_WEIGHTS)
+            expected, found = (_outcome(operation, side) for side in sides)
+            is_same = found == expected
+            assert is_same, f"seed {seed} differs at {text}"
     finally:
         for side in sides:
             for slot in range(_SLOTS):

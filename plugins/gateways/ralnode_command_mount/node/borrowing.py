@@ -27,7 +27,7 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.query import by_content
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
-from ralnode_command_mount.node.leaves import aligned_leaves
+from ralnode_command_mount.node.leaves import aligned_leaves, leaf_bytes_of
 
 _PAUSES_SECONDS: Final = (0, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64)
 """The pause before each question to peers that have yet to learn of the part. After the last, the bytes are copied."""
@@ -77,7 +77,7 @@ async def _hold(node: NodeAccess, transaction: DraftTransaction, root: Root) -> 
     if destination.has_sync or destination.policy.copies > source.copies:
         return []
     leaves = await aligned_leaves(root, lambda keys: node.writes.finder.get(WantedBlocks(source=None, keys=keys)))
-    if not leaves:
+    if not leaves or leaf_bytes_of(leaves) < messages.LEAF_BYTES:
         return []
     # A power cut ends the draft too, so the part need not wait for the disk.
     is_held = await node.namespace_db.change(partial(_write_part, spill, source), may_defer=True)

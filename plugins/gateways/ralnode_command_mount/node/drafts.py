@@ -14,17 +14,16 @@ import stat
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
+from itertools import accumulate, compress, pairwise
 from typing import Any, Final, Literal, TypeVar
 
 from ralnode.api import Block, Facts, NotFoundError, RalnodeError, Root, UnavailableError
 from ralnode.api.policy import QuotaError
 from ralnode.blocks.finder import WantedBlocks
 from ralnode.dag import cid as cids
-from ralnode.dag._checksums import make_leaves
 from ralnode.dag.build import Leaf
-from ralnode.dag.profile import V1_2025
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.draft_transaction import DraftTransaction
@@ -38,9 +37,19 @@ from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.util.folders import joined
 from ralnode_command_mount import messages
-from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, StagedLeaf, Written
+from ralnode_command_mount.messages import FILE_BYTES_MAX, LEAF_BYTES, Written
 from ralnode_command_mount.node.borrowing import BorrowedLeaves
-from ralnode_command_mount.node.leaves import Assembly, LostContentError, assemble, find_holes
+from ralnode_command_mount.node.leaves import (
+    RECUT_BYTES_MAX,
+    Assembly,
+    LostContentError,
+    aligned_leaves,
+    assemble,
+    cut,
+    find_holes,
+    leaf_bytes_of,
+)
+from ralnode_command_mount.node.recutting import EditedFile, Recutter
 from ralnode_command_mount.node.renames import Change, RenameFollower
 from ralnode_command_mount.node.versions import VersionWriter, reserve_quota
 
@@ -75,13 +84,14 @@ class _Draft:
 class Drafts:
     """The drafts of one mount."""
 
-    def __init__(self, node: NodeAccess, history: MountHistory) -> None:
+    def __init__(self, node: NodeAccess, history: MountHistory, are_mounts_current: Callable[[], bool] = bool) -> None:
         self.is_connected = True
         """Whether the mount still waits for answers. Otherwise it may have sent later commits on a new connection."""
         self.renames = RenameFollower()
         self._node = node
         self._history = history
         self._writes = node.writes
+        self._recutter = Recutter(node, are_mounts_current)
         self._drafts: dict[int, _Draft] = {}
         self._reclaiming = asyncio.Lock()
         """Held while drafts take their leaves back. Any other write of the mount could evict those leaves."""
@@ -142,13 +152,13 @@ class Drafts:
         return granted
 
     async def stage(self, request: messages.Stage, data: memoryview) -> list[str]:
-        _check_sizes(request.sizes, data)
+        pieces = _split(data, request.sizes)
         draft = self._draft(request.draft)
-        hashing = asyncio.create_task(asyncio.to_thread(_cut, data, request.sizes))  # while earlier leaves are stored
+        hashing = asyncio.create_task(asyncio.to_thread(cut, pieces, LEAF_BYTES))  # while earlier leaves are stored
         async with self._using(draft):
             transaction = draft.transaction or await self._transaction_at(draft, request.path)
             await self._free_superseded(draft, transaction, request.superseded)
-            blocks = await hashing
+            _, blocks = await hashing
             draft.uses.update(block.key for block in blocks)
             has_room = transaction.reserved_room.covers(blocks)
             await transaction.put(blocks)
@@ -283,7 +293,8 @@ class Drafts:
         )
         if request.size_bytes <= LEAF_BYTES:
             return await self._commit_small(version, draft, bytes(data))
-        return await self._commit_large(version, draft, data)
+        async with self._recutter.committing(request) as file:
+            return await self._commit_large(version, draft, file, _split_attached(request, data))
 
     async def _commit_small(self, version: VersionWriter, draft: _Draft, data: bytes) -> Written:
         path = version.request.path
@@ -297,52 +308,82 @@ class Drafts:
         await self._discard_unused(draft, [block.key])
         return written
 
-    async def _commit_large(self, version: VersionWriter, draft: _Draft, attached_data: memoryview) -> Written:
+    async def _commit_large(
+        self, version: VersionWriter, draft: _Draft, file: EditedFile, attached: Sequence[memoryview]
+    ) -> Written:
         """Commit a file of several leaves: list its leaves, store the tree above them, and write its row."""
         request = version.request
-        attached_leaves, attached_blocks = await _cut_attached(request, attached_data)
         transaction = await self._transaction_at(draft, request.path)
         earlier_keys = [leaf.cid for leaf in request.leaves if leaf.cid not in draft.uses]
         await self._check_earlier_leaves(transaction, earlier_keys)
-        request = replace(request, leaves=(*request.leaves, *attached_leaves))
-        assembly = await self._assemble(request, draft, transaction)
+        async with self._needing_base(request) as is_inheritable:
+            base = await aligned_leaves(request.base, self._get_blocks) if is_inheritable else None
+            late_blocks: list[Block] = []
+            if base:
+                base, late_blocks = await self._recutter.adopt(
+                    file, request, base, transaction.destination.policy.copies
+                )
+            assembly, leaf_blocks = await self._assemble(request, draft, transaction, base, attached)
 
         built, interior_blocks = await asyncio.to_thread(build_tree, assembly.leaves)
-        last_blocks = attached_blocks + interior_blocks
+        last_blocks = late_blocks + leaf_blocks + interior_blocks
         draft.note_stored(last_blocks)
         await transaction.put_last(last_blocks)
 
         dag = await self._writes.index.walk(built.cid)
         content = content_of(built, dag)
-        inherited_keys = assembly.inherited + draft.borrowed.on_peers(self._node)
+        late_keys = {block.key for block in late_blocks}
+        inherited_keys = [key for key in assembly.inherited if key not in late_keys]
+        inherited_keys += draft.borrowed.on_peers(self._node)
         transaction.inherit(cids.short_keys(inherited_keys))
         change = partial(version.write, "", assembly, content)
         written = await transaction.commit([(built.cid, dag)], [(request.path, content)], change)
+        self._recutter.note_committed(file, request, built.cid, assembly)
 
         committed_keys = [leaf.cid for leaf in assembly.leaves]
         committed_keys += [block.key for block in interior_blocks]
         await self._discard_unused(draft, committed_keys)
         return written
 
-    async def _assemble(self, request: messages.Commit, draft: _Draft, transaction: DraftTransaction) -> Assembly:
-        """List the leaves of a commit, and store the leaves that must be cut here. Raise LostContentError if they need
-        a base version that has gone for good.
+    async def _assemble(
+        self,
+        request: messages.Commit,
+        draft: _Draft,
+        transaction: DraftTransaction,
+        base: list[Leaf] | None,
+        attached: Sequence[memoryview],
+    ) -> tuple[Assembly, list[Block]]:
+        """List the leaves of a commit, and store those that must be cut here. Also return the attached blocks to store."""
+        leaf_bytes = leaf_bytes_of(base) if base and request.size_bytes <= RECUT_BYTES_MAX else LEAF_BYTES
+
+        async def store(data: bytes) -> list[Leaf]:
+            (piece,), blocks = await asyncio.to_thread(cut, [data], leaf_bytes)
+            draft.note_stored(blocks)
+            await transaction.put(blocks)
+            return piece
+
+        pieces, blocks = await asyncio.to_thread(cut, attached, leaf_bytes)
+        by_index = dict(zip(request.attached, pieces, strict=True))
+        assembly = await assemble(request, base, by_index, self._read_base, partial(self._read_staged, draft), store)
+        if not base or leaf_bytes == LEAF_BYTES:
+            return assembly, blocks
+        # Most small leaves of a changed piece are unchanged. One that is not here is stored, since it may be lost.
+        unchanged = list({block.key for block in blocks}.intersection(leaf.cid for leaf in base))
+        inherited = set(compress(unchanged, await transaction.has(unchanged)))
+        assembly.inherited.extend(inherited)
+        return assembly, [block for block in blocks if block.key not in inherited]
+
+    @asynccontextmanager
+    async def _needing_base(self, request: messages.Commit) -> AsyncIterator[bool]:
+        """Enclose the reads of a commit's base, and yield whether leaves can be inherited from it. Raise
+        LostContentError if the reads fail because it has gone for good.
         """
-
-        async def store(data: bytes) -> Leaf:
-            ((leaf, block),) = await asyncio.to_thread(make_leaves, V1_2025, [data])
-            draft.note_stored([block])
-            await transaction.put([block])
-            return leaf
-
         base_state = "kept"
         if request.kept_bytes:
             base_state = await self._node.namespace.read(partial(_state_of_base, request))
-        # No row keeps the blocks of an evicted base, so they are read from the caches and stored again.
-        get_base_nodes = None if base_state == "evicted" else self._get_blocks
-        read_staged = partial(self._read_staged, draft)
         try:
-            return await assemble(request, get_base_nodes, self._read_base, read_staged, store)
+            # No row keeps the blocks of an evicted base, so they are read from the caches and stored again.
+            yield request.kept_bytes > 0 and base_state != "evicted"
         except NotFoundError, UnavailableError:
             if base_state == "kept":
                 raise
@@ -369,6 +410,7 @@ class Drafts:
 
     async def close(self, *, keeps_leaves: bool) -> None:
         """End all drafts. With `keeps_leaves`, which is for a node that stops, their blocks and spilled parts stay."""
+        await self._recutter.close()
         while self._drafts:
             await self._end(self._drafts.popitem()[1], keeps_leaves=keeps_leaves)
 
@@ -398,25 +440,15 @@ def _state_of_base(request: messages.Commit, txn: ReadTransaction) -> Literal["k
     return "evicted" if blank and max(blank, key=lambda row: row.ended).was_evicted else "erased"
 
 
-def _check_sizes(sizes: Sequence[int], data: memoryview) -> None:
+def _split(data: memoryview, sizes: Sequence[int]) -> list[memoryview]:
     if sum(sizes) != len(data) or not all(0 < size <= LEAF_BYTES for size in sizes):
         raise OSError(errno.EINVAL, "the sizes of the leaves do not match their data")
+    return [data[start:end] for start, end in pairwise(accumulate(sizes, initial=0))]
 
 
-async def _cut_attached(request: messages.Commit, data: memoryview) -> tuple[list[StagedLeaf], list[Block]]:
-    """Return the leaves that came with a commit, and their blocks."""
+def _split_attached(request: messages.Commit, data: memoryview) -> list[memoryview]:
+    """Return the leaves that came with a commit."""
     indexes = request.attached
     if min(indexes, default=0) < 0 or len(set(indexes)) != len(indexes):
         raise OSError(errno.EINVAL, "the index of a leaf is negative or repeated")
-    sizes = [min(LEAF_BYTES, request.size_bytes - index * LEAF_BYTES) for index in indexes]
-    _check_sizes(sizes, data)
-    blocks = await asyncio.to_thread(_cut, data, sizes)
-    return [StagedLeaf(index, key, len(leaf)) for index, (key, leaf) in zip(indexes, blocks, strict=True)], blocks
-
-
-def _cut(data: memoryview, sizes: Sequence[int]) -> list[Block]:
-    chunks = []
-    for size_bytes in sizes:
-        chunks.append(bytes(data[:size_bytes]))
-        data = data[size_bytes:]
-    return [block for _, block in make_leaves(V1_2025, chunks)]
+    return _split(data, [min(LEAF_BYTES, request.size_bytes - index * LEAF_BYTES) for index in indexes])

@@ -12,7 +12,16 @@ from ralnode.internal.posix_facts import facts_with
 from ralnode.namespace.model import patches
 from ralnode.namespace.model.attributes import HOLE_BYTES, PATCH, POSIX, surviving
 from ralnode.namespace.model.mount_marks import UNFINISHED, is_unfinished
-from ralnode.namespace.model.rows import LARGE, Content, Kind, Row, conflict_copy_path, encode_facts, split
+from ralnode.namespace.model.rows import (
+    LARGE,
+    Content,
+    Kind,
+    Row,
+    conflict_copy_path,
+    decode_facts,
+    encode_facts,
+    split,
+)
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.retention.mount_history import MountHistory
 from ralnode.namespace.write import quota_reservations
@@ -46,10 +55,11 @@ def _charged_bytes(batch: WriteBatch, request: messages.Reserve | messages.Commi
 
 
 def _can_lend_leaves(row: Row | None, base: Root) -> bool:
-    """Tell whether a row has the content `base`, cut into several leaves of the size that a mount writes."""
+    """Tell whether a row has the content `base`, cut as a mount cuts. An earlier edit vouches for that."""
     if row is None or not base or row.content.root != base:
         return False
-    return row.content.interior_count > 0 and row.content.leaf_count <= -(-row.content.size_bytes // LEAF_BYTES)
+    has_large_leaves = row.content.leaf_count <= -(-row.content.size_bytes // LEAF_BYTES)
+    return row.content.interior_count > 0 and (has_large_leaves or PATCH in decode_facts(row.facts).meta)
 
 
 @dataclass(frozen=True, slots=True)
