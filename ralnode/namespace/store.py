@@ -90,6 +90,8 @@ class NamespaceStore:
         """Whether the table had reached `NAME_ROWS_MAX` at the last commit."""
         self.vector_before_deferring = EMPTY_VECTOR
         """While `has_unflushed`, the version vector that a power cut would leave."""
+        self.postponed = ChangeSummary()
+        """What deferred writes have touched, but left out of their events; see `describe_postponed`."""
         self.machine = machine
         self.node = me
         self._high_water_file: HighWaterMarkFile | None = None
@@ -239,6 +241,11 @@ class NamespaceStore:
                         continue
                 refusals[position] = self._after_rollback(refusals[position])
                 results.append(refusals[position])
+            # Keys and users, which the engine must learn at once, have entries of their own and no contents.
+            is_plain = touched.roots and len(touched.entries) == 1 and not (touched.erased or touched.notes)
+            if is_plain and self.has_unflushed and self._flusher.is_deferring:
+                self.postponed.add(touched)
+                return results, self._names_changed(())
             return results, self._changed(touched)
 
     def _after_rollback(self, error: Exception) -> Exception:
@@ -497,6 +504,11 @@ class NamespaceStore:
     def describe_erasure(self, roots: Set[Root]) -> NamesChanged:
         """Return an event in which these contents are erased, except those that a row has again."""
         return self._names_changed((), self.describe_contents(roots), roots)
+
+    def describe_postponed(self) -> NamesChanged:
+        """Return one event for a run of deferred writes, which is much cheaper than describing each of them."""
+        touched, self.postponed = self.postponed, ChangeSummary()
+        return self._changed(touched)
 
     def _changed(self, touched: ChangeSummary) -> NamesChanged:
         if self.inline_contents_max is not None and len(touched.roots) > self.inline_contents_max:

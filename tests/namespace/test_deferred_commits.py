@@ -7,6 +7,7 @@ import shutil
 import sqlite3
 import threading
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 from names.named_files import file
@@ -119,6 +120,36 @@ async def test_the_engine_never_loses_a_content_that_came_back_before_the_flush(
     await asyncio.gather(*map(attic.put, ("back", "a", "b")))
     assert gone == [file("gone").root]
     assert {each.name for each in attic.files.all()} == set(attic.files.entries) == {"back", "new", "a", "b"}
+
+
+@pytest.mark.parametrize("cause", FLUSHES)
+async def test_the_engine_hears_of_every_deletion_in_a_run(attic, cause):
+    await asyncio.gather(*map(attic.put, "abcd"))
+    for path in "abc":
+        await attic.namespace_db.remove(lambda batch, path=path: batch.delete(path), may_defer=True)
+    assert attic.names.postponed.roots and set(attic.files.entries) == set("abcd")
+    await FLUSHES[cause](attic)
+    assert set(attic.files.entries) == {"d"}
+    assert [attic.files.get(file(path).root).file_count for path in "abcd"] == [0, 0, 0, 1]
+
+
+async def test_the_engine_gets_to_list_a_pushed_content_that_was_deleted_and_erased_before_the_flush(attic):
+    await defer(attic, "pushed")
+    attic.namespace_db.gate.after_flush(lambda: None)  # as the lease of a push does
+    await attic.namespace_db.remove(lambda batch: batch.delete("pushed"), may_defer=True)
+    await attic.namespace_db.change(lambda batch: batch.erase("pushed"))
+    assert any(each.root == file("pushed").root for event in attic.told for each in event.sources)
+
+
+async def test_a_run_of_deletions_that_cannot_be_described_starts_a_repair(attic, monkeypatch):
+    await asyncio.gather(*map(attic.put, "ab"))
+    for path in "ab":
+        await attic.namespace_db.remove(lambda batch, path=path: batch.delete(path), may_defer=True)
+    monkeypatch.setattr(attic.names, "describe_postponed", Mock(side_effect=LocalError("unreadable")))
+    await attic.namespace_db.gate.flush()
+    assert attic.namespace_db.is_damaged.is_set()
+    await FLUSHES["a repair"](attic)
+    assert not attic.files.entries
 
 
 async def test_after_a_failed_flush_nothing_leaves_until_the_wal_is_written_again(attic, monkeypatch, tmp_path):

@@ -72,7 +72,7 @@ class WalFlusher:
         self._db = connection
         self._path = wal
         self._descriptor: int | None = None
-        self._is_deferring = False
+        self.is_deferring = False
         self._syncs_at_commit: bool | None = True
         """Whether the connection syncs its commits, or None after a failed attempt to change that."""
         self._deferred_at = 0.0
@@ -103,10 +103,10 @@ class WalFlusher:
     def deferring(self) -> Iterator[None]:
         """Let the enclosed commits return without an fsync. Ask `can_defer` first."""
         try:
-            self._is_deferring = True
+            self.is_deferring = True
             yield
         finally:
-            self._is_deferring = False
+            self.is_deferring = False
             if not self.has_unflushed:
                 self._set_syncing(is_on=True)
 
@@ -129,22 +129,22 @@ class WalFlusher:
         """
         if self._unwritten is not None:
             self.flush()
-        self._set_syncing(is_on=not self._is_deferring)
+        self._set_syncing(is_on=not self.is_deferring)
         self._db.execute("BEGIN IMMEDIATE")
-        end = self._find_end() if self._is_deferring and not self.has_unflushed else None
+        end = self._find_end() if self.is_deferring and not self.has_unflushed else None
         if self.has_unflushed:
             with self._syncing_if_long():
                 yield
         else:
             yield
             self._deferred_at = time.monotonic()
-        if self.has_unflushed and not self._is_deferring:
+        if self.has_unflushed and not self.is_deferring:
             self._commit_after_deferred()
         else:
             self._db.execute("COMMIT")
         if not self.has_unflushed:
             self._note_durable_end(end)
-        self.has_unflushed = self._is_deferring
+        self.has_unflushed = self.is_deferring
 
     def _find_end(self) -> WalEnd:
         with _as_sqlite_error():

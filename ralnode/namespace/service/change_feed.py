@@ -80,6 +80,14 @@ class ChangeFeed:
         self._emit_event(ContentsChanged(tuple(sources)))
         return following  # type: ignore[no-any-return]
 
+    async def describe_postponed(self) -> NamesChanged | None:
+        """Return `NamespaceStore.describe_postponed`, or None if the contents cannot be read."""
+        try:
+            return await self._in_writer(self._names.describe_postponed)  # type: ignore[no-any-return]
+        except RalnodeError:
+            self._fail()
+            return None
+
     def _fail(self) -> None:
         self.has_failed = True
         self._emit_event(ContentsChanged(has_failed=True))

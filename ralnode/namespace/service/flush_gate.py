@@ -92,6 +92,10 @@ class FlushGate:
         if self._store.has_unflushed:
             await self._in_writer(self._store.flush)
         if self._withheld is not None:
+            for root in self._erased:  # these must still look like trash
+                self._store.postponed.roots.pop(root, None)
+            if self._store.postponed.entries and (postponed := await self._feed.describe_postponed()):
+                self._withheld = _combine(self._withheld, postponed)
             changed, self._withheld = self._withheld, None
             await self._feed.emit(changed)
         if self._timer is not None:
