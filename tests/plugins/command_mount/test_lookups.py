@@ -182,6 +182,15 @@ async def test_names_that_are_asked_in_order_are_fetched_ahead_and_stay_current(
     assert await scene.stat(names[1950] + "-missing") is None
 
 
+async def test_a_walk_through_many_folders_soon_takes_one_request_for_each(scene):
+    paths = [f"{folder}/{name}" for folder in range(10, 40) for name in range(10, 30)]
+    await scene.put(*(f"top/{path}" for path in paths))
+    scene.request_count = 0
+    for path in paths:
+        assert await scene.stat(path)
+    assert scene.request_count < 40
+
+
 @pytest.mark.parametrize("is_sorted", [True, False])
 async def test_a_visit_to_few_names_of_a_large_folder_fetches_few_others(scene, names, is_sorted):
     visited = names[::20] if is_sorted else random.Random(1).sample(names, 100)

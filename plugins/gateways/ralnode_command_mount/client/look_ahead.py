@@ -15,6 +15,8 @@ from ralnode_command_mount.messages import PAGE_ENTRIES
 _ENTRIES_MIN: Final = 16
 _HIT_CREDIT: Final = 8
 """A request of its own costs at least as much as this many entries of a page."""
+_PROVEN_CREDIT: Final = 400
+"""With this much credit, a program is taken to walk a tree, and even the first name of a folder fetches a page."""
 _MISS_CREDIT: Final = 0.25
 """The credit for a lookup in order that found too little. After many of them, another page is tried."""
 
@@ -38,7 +40,8 @@ class LookAhead:
     def page_limit(self, path: str) -> int:
         """Return how many entries to fetch from an unknown path onwards, or 0 to ask only for that path."""
         is_in_order = "" < self._last_found < path and self._last_found.rpartition("/")[0] == path.rpartition("/")[0]
-        if not is_in_order:
+        is_proven = self._last_found and self._credit >= _PROVEN_CREDIT
+        if not (is_in_order or is_proven):
             return 0
         if self._credit < _ENTRIES_MIN:
             self._credit += _MISS_CREDIT

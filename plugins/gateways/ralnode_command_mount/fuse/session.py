@@ -17,7 +17,7 @@ from contextlib import closing, suppress
 from queue import SimpleQueue
 from threading import Thread
 from types import CoroutineType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, cast
 
 from ralnode_command_mount.fuse import abi, callers
 from ralnode_command_mount.fuse.abi import Request
@@ -169,14 +169,17 @@ class Session:
         except Exception as error:
             code = self._refuse(request, arguments, error)
         if isinstance(answer, CoroutineType):
-            task = asyncio.create_task(self._send_later(request, arguments, answer), name=REQUEST_TASK)
-            self._unanswered[request] = task, arguments
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            sending = self._send_later(request, arguments, answer)
+            is_eager = operation.name_count > 0  # many requests for names are answered from memory, without a wait
+            task = asyncio.Task(sending, loop=asyncio.get_running_loop(), name=REQUEST_TASK, eager_start=is_eager)
+            if not task.done():
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
         elif operation.is_answered:
             self._send(request, answer, code)  # type: ignore[arg-type]
 
     async def _send_later(self, request: Request, arguments: Sequence[Any], work: Coroutine[Any, Any, Answer]) -> None:
+        self._unanswered[request] = cast("asyncio.Task[None]", asyncio.current_task()), arguments
         code, answer = 0, None
         try:
             with closing(work):
