@@ -158,6 +158,8 @@ def values_of(hint, name=""):
         return mostly(MODES if name == "mode" else st.sampled_from([0, 0, 5, 2 * MIB]), NUMBERS)
     if hint is str:
         return mostly(PATHS if name.endswith("path") else st.just(""), TEXTS)
+    if hint == HexBytes | None:
+        return st.none() | ROOTS
     return {bool: st.booleans(), HexBytes: ROOTS, int | None: mostly(st.none(), NUMBERS)}[hint]
 
 
