@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 from names.name_tables import Tables, content
 
 from ralnode.api import OccupiedError
-from ralnode.namespace.model.rows import check_path
+from ralnode.namespace.model.rows import Content, Kind, check_path
 from ralnode.namespace.model.spelling import resolve
+from ralnode.namespace.query.deleted_folders import deleted_folders
 from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.util.filenames import escape_name, escape_target, escape_typed, unescape_name
 
@@ -86,6 +87,23 @@ def test_a_lookup_takes_no_more_steps_in_a_large_folder(node):
         return len(taken)
 
     assert steps(10) >= steps(1000)
+
+
+def test_finding_a_deleted_folder_takes_no_more_steps_among_many_other_files(node):
+    def steps(count):
+        add_folder(node, f"other {count}", *map(str, range(count)))
+        node.put(f"top {count}/empty", Content(Kind.FOLDER))
+        node.delete(f"top {count}/empty")
+        node.put(f"top {count}/moved", Content(Kind.FOLDER))
+        node.move(f"top {count}/moved", "elsewhere")
+        add_folder(node, f"later {count}", *map(str, range(count)))
+        taken = []
+        node.table.db.set_progress_handler(lambda: taken.append(1), 1)
+        assert [row.path for row in deleted_folders(node.table, f"top {count}")] == [f"top {count}/empty"]
+        node.table.db.set_progress_handler(None, 1)
+        return len(taken)
+
+    assert 2 * steps(10) > steps(1000)
 
 
 @pytest.mark.parametrize("above", ["", "b/"])

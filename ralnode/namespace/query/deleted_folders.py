@@ -18,8 +18,12 @@ from ralnode.util.folders import is_below, joined
 
 _ENDED: Final = f"r.until < {NEVER} AND NOT {HIDDEN_ROW}"
 _BLANK: Final = f"+r.root = x'' AND +r.kind NOT IN ({Kind.FOLDER:d}, {Kind.LINK:d})"
-_BIRTHS: Final = f"""SELECT r.born, r.parent, r.name FROM rows r
-    WHERE +r.born IN (SELECT value FROM json_each(?)) AND NOT {HIDDEN_ROW}"""
+_BIRTHS: Final = f"""SELECT r.born, r.parent, r.name FROM entries e CROSS JOIN rows r INDEXED BY by_entry
+    ON r.entry = e.id AND r.born BETWEEN :first AND :last
+    WHERE +r.born IN (SELECT value FROM json_each(:times)) AND NOT {HIDDEN_ROW}"""
+"""Selects the rows that began at some times. It reads one range of the index for each top-level name, since a search
+for each name and time could cost more than the whole table.
+"""
 
 
 def ended_folders(table: Table, path: str) -> list[Row]:
@@ -42,7 +46,9 @@ def deleted_folders(table: Table, path: str) -> list[Row]:
     for (ended_ms,) in erased:  # these folders went with files that have left the trash
         paths_by_end.pop(ended_ms, None)
     # A deletion writes no row but that of a folder above. Any other change has moved or replaced the folder.
-    for born_ms, parent, name in table.db.execute(_BIRTHS, (json.dumps(list(paths_by_end)),)):
+    times = list(paths_by_end)
+    span = {"first": min(times, default=0), "last": max(times, default=0), "times": json.dumps(times)}
+    for born_ms, parent, name in table.db.execute(_BIRTHS, span):
         if born_ms in paths_by_end and not is_below(paths_by_end[born_ms], joined(parent, name)):
             del paths_by_end[born_ms]
     return [row for row in gone if row.ended in paths_by_end]
