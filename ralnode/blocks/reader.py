@@ -270,6 +270,10 @@ class Reader:
         name = path[-1].decode("utf-8", "surrogateescape") if path else cids.to_text(root)
         return DagReading(found, name, get, self._ahead, self._running)
 
+    async def check_blocks(self, keys: Sequence[bytes]) -> None:
+        """Read and verify some blocks in one request, never from memory. Raise UnavailableError if one cannot be read."""
+        await self._finder.get(WantedBlocks(None, keys))
+
     def _source_of(self, root: Root) -> Source | None:
         """Return the pool's content with this root, whichever CID version it was added or requested with."""
         forms = (root, cids.to_key(root), cids.to_v0(cids.to_key(root)))

@@ -191,10 +191,12 @@ class History:
             rows = next(txn.deletions(path, deleted_ms or NEVER), [])
             return rows if not deleted_ms or any(row.ended == deleted_ms for row in rows) else []
 
-        if not await self._namespace.read(lambda txn: bool(earlier_rows(txn))):
+        rows = await self._namespace.read(earlier_rows)
+        if not rows:
             raise await self._nothing_to_restore(path, time_ms, is_admin=is_admin)
         await self._namespace.prepare(path)
-        unreadable = [] if time_ms is None else await self._namespace.replacements.unreadable_among(earlier_rows)
+        unreadable = [] if time_ms is None else await self._namespace.replacements.unreadable_among(rows)
+        del rows  # the change reads them again
 
         def work(batch: WriteBatch) -> Restored:
             if time_ms is None:

@@ -8,14 +8,16 @@ damage that was not known before.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
+from itertools import batched
 from typing import Final, TypeAlias
 
 from ralnode.api import Root, UnavailableError
 from ralnode.api.limits import GIB, MIB
 from ralnode.blocks.reader import Reader
 from ralnode.blocks.replica_counts import ReplicaCounter
+from ralnode.blocks.small_blocks import SMALL_BYTES_MAX
 from ralnode.dag import cid
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind, Row
@@ -26,6 +28,8 @@ _MOVE_READ_BYTES_MAX: Final = 16 * MIB
 """A larger move reads only the files that `_suspects_to_read` returns, since many programs end every upload with a move."""
 _RESTORE_READ_BYTES_MAX: Final = GIB
 """A larger restore reads only the versions that `_suspects_to_read` returns, since its command would otherwise wait for hours."""
+_SMALL_FILES_AT_ONCE: Final = 64
+"""The most files of one small block that are read together, which is at most 8 MiB."""
 
 Sources: TypeAlias = Callable[[ReadTransaction], Iterable[tuple[str, Row]]]
 """A function that lists the paths that a change would write, each with the row whose content it would get."""
@@ -50,9 +54,9 @@ class ReplacementGuard:
             suspects = await self._suspects_to_read(suspects)
         refuse_unreadable(await self._unreadable(suspects))
 
-    async def unreadable_among(self, earlier_rows: Callable[[ReadTransaction], Iterable[Row]]) -> list[str]:
+    async def unreadable_among(self, earlier_rows: Sequence[Row]) -> list[str]:
         """Return the paths of the earlier versions that differ from today's and cannot be read."""
-        suspects = await self._replacements(lambda txn: ((row.path, row) for row in earlier_rows(txn)))
+        suspects = await self._replacements(lambda _txn: ((row.path, row) for row in earlier_rows))
         if len(suspects) > 1 and sum(content.size_bytes for content in suspects.values()) > _RESTORE_READ_BYTES_MAX:
             suspects = await self._suspects_to_read(suspects)
         return await self._unreadable(suspects)
@@ -91,7 +95,14 @@ class ReplacementGuard:
         return await self._namespace_db.read(find)
 
     async def _unreadable(self, contents: Mapping[str, Content]) -> list[str]:
-        return sorted([path for path, content in contents.items() if not await self._is_readable(content)])
+        readable: set[Root] = set()
+        small = {content.root for content in contents.values() if _is_small_block(content)}
+        for roots in batched(small, _SMALL_FILES_AT_ONCE, strict=False) if len(small) > 1 else ():
+            with suppress(UnavailableError):  # each of these files is then tried alone
+                await self._reader.check_blocks(roots)
+                readable.update(roots)
+        doubtful = {path: content for path, content in contents.items() if content.root not in readable}
+        return sorted([path for path, content in doubtful.items() if not await self._is_readable(content)])
 
     async def _is_readable(self, content: Content) -> bool:
         try:  # `Reader.content` is not used, because it may answer from memory
@@ -119,6 +130,11 @@ def refuse_unreadable(paths: list[str]) -> None:
             f"{paths[0]}{more} would be replaced by content that cannot be read: it is damaged, or on machines that are "
             "offline. Nothing was changed. See: ralnode status"
         )
+
+
+def _is_small_block(content: Content) -> bool:
+    is_one_block = cid.is_hash(content.root) and cid.codec_of(content.root) == cid.RAW
+    return is_one_block and content.size_bytes <= SMALL_BYTES_MAX
 
 
 def _has_other_content(txn: ReadTransaction, path: str, root: Root) -> bool:

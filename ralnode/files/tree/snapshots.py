@@ -161,7 +161,7 @@ class SnapshotPath:
         unasked = await namespace.prepare_restore(partial=partial)
         files = await self._files_to_restore()
         await namespace.prepare(self.path)
-        unreadable = await namespace.replacements.unreadable_among(lambda _txn: files.rows)
+        unreadable = await namespace.replacements.unreadable_among(files.rows)
         if may_discard and await namespace.read(lambda txn: bool(effect_of(txn.table, files).discarded)):
             # The present files would go for good, so all that takes their place must be readable.
             unreadable = sorted([*unreadable, *await namespace.replacements.unreadable_returning(files.rows)])

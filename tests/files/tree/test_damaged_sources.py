@@ -10,6 +10,7 @@ from pools.home_nodes import Home, whole
 
 from ralnode.api import UnavailableError
 from ralnode.api.past import MixedRestoreError
+from ralnode.blocks.finder import BlockFinder
 from ralnode.files.tree import replacement_guard
 from ralnode.namespace.model.rows import Content, Kind
 
@@ -84,6 +85,20 @@ async def test_a_folder_is_restored_except_for_its_damaged_versions_which_are_na
     answer = await node.tree.restore(f"docs@{then}", trash_later=True, partial=True)
     assert (await whole(node, "docs/a"), await whole(node, "docs/b")) == (b"good", b"old b")
     assert "1 file not restored, since the version of that time cannot be read" in str(answer)
+
+
+async def test_a_restore_reads_its_small_files_together(node, monkeypatch):
+    for number in range(6):
+        await put(node, f"docs/{number}", b"old %d" % number)
+    then = await moment()
+    for number in range(6):
+        await put(node, f"docs/{number}", b"new")
+    requests, get = [], BlockFinder.get
+    monkeypatch.setattr(BlockFinder, "get", lambda self, wanted: requests.append(len(wanted.keys)) or get(self, wanted))
+    monkeypatch.setattr(replacement_guard, "_SMALL_FILES_AT_ONCE", 4)
+    await node.tree.restore(f"docs@{then}")
+    assert requests == [4, 2]
+    assert await whole(node, "docs/5") == b"old 5"
 
 
 @pytest.fixture
