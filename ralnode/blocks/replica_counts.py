@@ -7,7 +7,7 @@ restores and the search for readable versions rely on these counts.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Final
 
 import numpy as np
@@ -16,6 +16,7 @@ from ralnode.api import Keys, Root, UnavailableError
 from ralnode.api.limits import KEYS_MAX
 from ralnode.blocks.finder import BlockFinder
 from ralnode.core import limits
+from ralnode.core.batcher import Batcher
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.key_sets import union
 from ralnode.engine.health.replica_reports import has_disk_problem
@@ -34,6 +35,7 @@ class ReplicaCounter:
     def __init__(self, engine: PoolView, finder: BlockFinder) -> None:
         self._engine = engine
         self._finder = finder
+        self._whole_together = Batcher(self._whole_among)
 
     async def have_all_merged(self, version_vector: Mapping[bytes, int]) -> bool:
         """Tell whether every responding storing peer has merged the changes up to this version vector. The request
@@ -80,6 +82,11 @@ class ReplicaCounter:
         counts = await self._count(roots, self._engine.version_vector(), is_urgent=False, counts_own=True)
         return {root for root, count in counts.items() if count}
 
+    async def _whole_among(self, groups: Sequence[Set[Root]]) -> list[set[Root]]:
+        """Answer several callers with one count. One S3 request may bring back a thousand files, each by itself."""
+        whole = await self.whole(set[Root]().union(*groups))
+        return [whole] * len(groups)
+
     async def confirm(self, roots: Iterable[Root]) -> None:
         """Wait until restored old versions are safe, or raise UnavailableError.
 
@@ -88,7 +95,7 @@ class ReplicaCounter:
         """
         left = set(roots)
         for _ in range(_ATTEMPTS):
-            left -= await self.whole(left)
+            left -= await self._whole_together.ask(left)
             if not left:
                 return
             await asyncio.sleep(limits.ROOM_SECONDS)
