@@ -71,10 +71,10 @@ class MountedFolder:
 class Queries:
     """The reads of one mount."""
 
-    def __init__(self, node: NodeAccess) -> None:
+    def __init__(self, node: NodeAccess, ranges: Ranges) -> None:
         self._node = node
         self._namespace = node.namespace
-        self._ranges = Ranges(node)
+        self._ranges = ranges
         self._snapshots = Snapshots(node.namespace)
         self._top = MountedFolder(node, "", is_read_only=True)
 

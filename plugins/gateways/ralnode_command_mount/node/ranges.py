@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
-from cachetools import LRUCache
+from cachetools import LRUCache, TTLCache
 
 from ralnode.api import NotFoundError, RalnodeError, Root, UnavailableError
 from ralnode.api.limits import DAG_DEPTH_MAX
@@ -34,6 +34,8 @@ _NODE_BYTES_MAX: Final = 64 * 1024
 """The largest block that is cached. The pool's own interior nodes are smaller."""
 _REMOTE_BYTES_MAX: Final = 32 * LEAF_BYTES
 """The most cached leaves from other machines."""
+_REMOTE_SECONDS: Final = 60.0
+"""The time after its last read at which such a leaf is dropped, since its file may have been erased."""
 
 
 class _Interior(NamedTuple):
@@ -52,14 +54,14 @@ class _Run(NamedTuple):
 
 
 class Ranges:
-    """The reads of content of one mount."""
+    """The reads of content of all mounts of a node."""
 
     def __init__(self, node: NodeAccess) -> None:
         self._node = node
         self._interiors: LRUCache[bytes, _Interior | None] = LRUCache(_NODES_MAX)
         self._batchers: LRUCache[Root, Batcher[bytes, bytes | None]] = LRUCache(_NODES_MAX)
         """For each file that was read lately, the batcher of its whole leaves."""
-        self._remote: LRUCache[bytes, bytes] = LRUCache(_REMOTE_BYTES_MAX, getsizeof=len)
+        self._remote: TTLCache[bytes, bytes] = TTLCache(_REMOTE_BYTES_MAX, _REMOTE_SECONDS, getsizeof=len)
         """The leaves that were fetched from a peer for a part of their bytes. A block can only be verified whole."""
 
     async def answer(self, request: Read) -> list[bytes]:
@@ -94,7 +96,7 @@ class Ranges:
 
     async def _get_cached(self, root: Root, keys: Sequence[bytes], *, may_keep: bool) -> tuple[list[bytes], bool]:
         """Return leaves, and whether this machine's disk has supplied them all."""
-        remote = {key: self._remote[key] for key in keys if key in self._remote}
+        remote = {key: data for key in keys if (data := self._remote.get(key)) is not None}
         wanted = self._wanted(root, [key for key in keys if key not in remote])
         found = dict(zip(wanted.keys, await self._node.writes.finder.get(wanted), strict=True)) if wanted.keys else {}
         remote |= {key: found[key] for key in wanted.from_peers}
