@@ -444,6 +444,7 @@ class WriteTransaction:
         # A laptop always sends the names, so that the pool misses the files if the lid closes at once.
         is_exempt = self._options.has_original and not self._writes.engine.me.laptop
         if not others and (self.destination.has_sync or is_exempt):
+            await self._writes.pusher.push_removals()
             return await publish()
         result, _ = await self._publish_between_pushes(others, publish, is_sync=False)
         return result
