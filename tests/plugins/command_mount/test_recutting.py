@@ -7,17 +7,20 @@ import stat
 from contextlib import asynccontextmanager
 
 import pytest
+from disks.rotting import rot
 from mounting.clients import MIB, fails_with, patched
 from pools.home_nodes import Home, know_each_other, whole
 from pools.spawned_pool import Pool
 from waits import until
 
+from ralnode.dag.build import Leaf
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode_command_mount import messages
 from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.content import EditedContent, Target
 from ralnode_command_mount.client.reader import ContentReader
 from ralnode_command_mount.node import drafts, recutting
+from ralnode_command_mount.node.leaves import pieces_of
 from ralnode_command_mount.node.server import MountServer
 
 pytestmark = pytest.mark.slow
@@ -37,6 +40,11 @@ class Lab:
     @property
     def leaf_count(self):
         return self.node.engine.content_set.get(self.entry.root).leaf_count
+
+    @property
+    def segment_bytes(self):
+        """The store's own figure also counts the databases, which it measures only now and then."""
+        return sum(each.stat().st_size for each in self.node.config.node.data_dir.glob("segments/*.car"))
 
     async def write(self, *writes, is_reopened=False):
         content = EditedContent(self.connection, ContentReader(self.connection), self.entry)
@@ -121,9 +129,9 @@ async def test_a_later_edit_stores_one_small_leaf_and_fits_into_a_tight_quota(la
     await lab.edit_again_and_again()
     (room,) = (await lab.node.tree.path_rooms.in_quotas(PATH)).values()
     await set_quota(lab, room.used_bytes + 2 * MIB)
-    used_bytes = lab.node.storage.usage().used_bytes
+    stored_bytes = lab.segment_bytes
     await lab.write((MIB, b"a new save"), is_reopened=True)
-    assert lab.node.storage.usage().used_bytes - used_bytes < MIB // 2
+    assert lab.segment_bytes - stored_bytes < MIB // 2
     assert (lab.leaf_count, await whole(lab.node, PATH)) == (48, lab.expected)
 
 
@@ -132,6 +140,36 @@ async def test_lines_that_are_appended_to_a_closed_file_count_as_edits(lab):
         await lab.wait_for_attempt()
         await lab.write((len(lab.expected), b"a line\n"), is_reopened=True)
     assert (lab.leaf_count, await whole(lab.node, PATH)) == (49, lab.expected)
+
+
+async def test_a_log_that_stays_open_gets_small_leaves_too(lab):
+    for number in range(9):
+        await lab.wait_for_attempt()
+        await lab.write((len(lab.expected), b"a line\n"), is_reopened=number == 0)
+    assert (lab.leaf_count, await whole(lab.node, PATH)) == (49, lab.expected)
+
+
+async def test_rare_edits_and_a_few_edits_of_a_large_file_store_no_small_leaves(lab):
+    await lab.edit(7)
+    files = next(iter(lab.server.connections))._drafts._recutter._files
+    files.expire(files.timer() + 601)
+    await lab.edit(7)
+    assert not lab.attempts
+    await lab.write((3 * MIB, os.urandom(40 * MIB)))
+    await lab.edit(2)
+    assert not lab.attempts
+
+
+async def test_writing_a_piece_again_repairs_its_damaged_small_leaf(lab):
+    await lab.edit_again_and_again()
+    rot(lab.node.config.node.data_dir, lab.expected[: MIB // 16])
+    await lab.write((0, lab.expected[: MIB - 1] + bytes([lab.expected[MIB - 1] ^ 1])))
+    assert await whole(lab.node, PATH) == lab.expected
+
+
+def test_pieces_keep_their_size_whatever_their_leaves():
+    leaves = [Leaf(b"", size, size) for size in (MIB // 4, MIB // 4, MIB // 2, MIB, 5)]
+    assert [len(piece) for piece in pieces_of(leaves)] == [3, 1, 1]
 
 
 async def test_a_file_that_is_written_once_with_many_commits_keeps_its_leaves(lab):

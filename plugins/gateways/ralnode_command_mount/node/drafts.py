@@ -367,9 +367,9 @@ class Drafts:
         assembly = await assemble(request, base, by_index, self._read_base, partial(self._read_staged, draft), store)
         if not base or leaf_bytes == LEAF_BYTES:
             return assembly, blocks
-        # Most small leaves of a changed piece are unchanged. One that is not here is stored, since it may be lost.
+        # Most small leaves of a changed piece are unchanged. One that is missing or damaged here is stored.
         unchanged = list({block.key for block in blocks}.intersection(leaf.cid for leaf in base))
-        inherited = set(compress(unchanged, await transaction.has(unchanged)))
+        inherited = set(compress(unchanged, await self._writes.finder.stored(unchanged)))
         assembly.inherited.extend(inherited)
         return assembly, [block for block in blocks if block.key not in inherited]
 

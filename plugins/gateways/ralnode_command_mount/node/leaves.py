@@ -162,11 +162,14 @@ def cut(pieces: Iterable[bytes | memoryview], leaf_bytes: int) -> tuple[list[lis
 def pieces_of(leaves: Iterable[Leaf]) -> Iterator[list[Leaf]]:
     """Group aligned leaves by their pieces."""
     piece: list[Leaf] = []
+    piece_bytes = 0
     for leaf in leaves:
         piece.append(leaf)
-        if len(piece) * piece[0].content_bytes == LEAF_BYTES:
+        piece_bytes += leaf.content_bytes
+        if piece_bytes == LEAF_BYTES:
             yield piece
             piece = []
+            piece_bytes = 0
     if piece:
         yield piece
 

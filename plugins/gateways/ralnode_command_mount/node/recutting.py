@@ -16,7 +16,7 @@ from functools import partial
 from itertools import batched
 from typing import Final
 
-from cachetools import LRUCache
+from cachetools import TTLCache
 
 from ralnode.api import Block, RalnodeError, Root
 from ralnode.blocks.finder import WantedBlocks
@@ -27,14 +27,17 @@ from ralnode.files.write.destination import Destination
 from ralnode.files.write.file_dags import build_tree
 from ralnode.files.write.sizes import WriteSize
 from ralnode.files.write.spill import Spill
+from ralnode.files.write.transaction import WriteOptions
 from ralnode.internal.extension import NodeAccess
 from ralnode.namespace.query import by_content
 from ralnode.namespace.write.add_rules import AddTarget
-from ralnode_command_mount.messages import LEAF_BYTES, Commit
+from ralnode_command_mount.messages import APPENDED_BYTES_MAX, LEAF_BYTES, Commit
 from ralnode_command_mount.node.leaves import RECUT_BYTES_MAX, Assembly, cut, pieces_of, small_leaf_bytes
 
 _EDITS_MIN: Final = 8
 """The small edits before the first attempt. Each further attempt waits twice as long, so that few are wasted."""
+_PIECES_PER_EDIT: Final = 4
+"""A large file needs one edit for so many pieces, since an attempt stores them all."""
 _FILES_MAX: Final = 1024
 _ATTEMPTS_MAX: Final = 4
 """The most files of one mount whose small leaves are being stored, or wait for an edit."""
@@ -65,6 +68,12 @@ class EditedFile:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held during a commit, which may rely on the parts."""
 
+    def is_edited_by(self, request: Commit) -> bool:
+        """Tell whether a commit is a small edit. After the first, that includes the lines of a log that stays open."""
+        is_line = self.edit_count > 0 and 0 < request.size_bytes - request.kept_bytes <= APPENDED_BYTES_MAX
+        is_small = not (request.leaves or request.holes) and request.size_bytes <= RECUT_BYTES_MAX
+        return is_small and (request.is_edit or is_line)
+
     def unprepared(self, leaves: Sequence[Leaf]) -> list[bytes]:
         """Return the CIDs of the large leaves for which no small ones are ready."""
         return [leaf.cid for leaf in leaves if leaf.content_bytes > self.leaf_bytes and leaf.cid not in self.prepared]
@@ -77,8 +86,10 @@ class Recutter:
         self._node = node
         self._writes = node.writes
         self._are_mounts_current = are_mounts_current
-        self._files: LRUCache[Root, EditedFile] = LRUCache(_FILES_MAX)
-        """The files by their latest roots, which follow them through renames."""
+        self._files: TTLCache[Root, EditedFile] = TTLCache(_FILES_MAX, _ATTEMPT_SECONDS)
+        """The files by their latest roots, which follow them through renames. Edits that are too rare to adopt
+        anything do not add up.
+        """
         self._attempts: dict[EditedFile, asyncio.Task[None]] = {}
 
     # --- within a commit ----------------------------------------------------------------------------------------------
@@ -95,7 +106,7 @@ class Recutter:
         self, file: EditedFile, request: Commit, base: list[Leaf], copies: int
     ) -> tuple[list[Leaf], list[Block]]:
         """Return the leaves of a base, cut anew if that is prepared, and the blocks that the commit must store for it."""
-        if not (file.prepared and _is_small_edit(request) and copies <= file.copies):
+        if not (file.prepared and file.is_edited_by(request) and copies <= file.copies):
             return base, []
         inherited = [piece[0] for index, piece in enumerate(pieces_of(base)) if index not in request.attached]
         late_keys = file.unprepared(inherited)
@@ -117,11 +128,12 @@ class Recutter:
             if file in self._attempts:
                 self._attempts[file].cancel()
             return
-        file.edit_count += _is_small_edit(request)
+        file.edit_count += file.is_edited_by(request)
         if not file.edit_count:
             return
         self._files[root] = file
-        if file not in self._attempts and file.edit_count >= file.due_count and len(self._attempts) < _ATTEMPTS_MAX:
+        is_due = file.edit_count >= max(file.due_count, request.size_bytes // (_PIECES_PER_EDIT * LEAF_BYTES))
+        if is_due and file not in self._attempts and len(self._attempts) < _ATTEMPTS_MAX:
             file.due_count = 2 * file.edit_count
             file.leaf_bytes = small_leaf_bytes(assembly.leaves)
             if file.unprepared(assembly.leaves):
@@ -178,8 +190,9 @@ class Recutter:
     async def _prepare(self, file: EditedFile, path: str, spill: Spill) -> None:
         """Store the missing small leaves as a part, and wait for its copies."""
         writes = self._writes
+        options = WriteOptions(has_original=True)  # a push would hold up those of the programs
         prepared: dict[bytes, list[Leaf]] = {}
-        async with await writes.begin(AddTarget(path)) as transaction:
+        async with await writes.begin(AddTarget(path), options=options) as transaction:
             for keys in batched(file.unprepared(file.leaves), _PIECES_AT_ONCE, strict=False):
                 large = await writes.finder.get(WantedBlocks(self._node.engine.content_set.get(file.root), keys))
                 pieces, blocks = await asyncio.to_thread(cut, large, file.leaf_bytes)
@@ -194,7 +207,3 @@ class Recutter:
         await transaction.commit([(built.cid, dag)], [(path, content)], partial(spill.write_parts, [content]))
         await writes.sync.acks.wait({built.cid: self._possible_copies(file)})
         file.prepared |= prepared
-
-
-def _is_small_edit(request: Commit) -> bool:
-    return request.is_edit and not (request.leaves or request.holes) and request.size_bytes <= RECUT_BYTES_MAX
