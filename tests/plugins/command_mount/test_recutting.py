@@ -69,8 +69,8 @@ class Lab:
 
 
 @asynccontextmanager
-async def running_lab(home):
-    async with home.node("attic", "400 MB") as node:
+async def running_lab(home, capacity="400 MB"):
+    async with home.node("attic", capacity) as node:
         server = MountServer(node, home.path / "s.fs")
         await server.listen()
         connection = NodeConnection(lambda: home.path / "s.fs", messages.Hello("", is_read_only=False))
@@ -198,6 +198,13 @@ async def test_a_file_stays_as_it_is(lab, monkeypatch, obstacle):
             next(iter(lab.server.connections))._hello = messages.Hello("", False, messages.REQUIRED_FEATURES)
     await lab.edit_again_and_again()
     assert (lab.attempts, lab.leaf_count) == ({}, 3)
+
+
+async def test_the_last_room_of_a_pool_is_left_to_other_writes(home):
+    async with running_lab(home, "26 MB") as lab:
+        await until(lambda: lab.node.engine.active_plan)
+        await lab.edit_again_and_again()
+        assert (lab.attempts, lab.leaf_count) == ({}, 3)
 
 
 async def test_a_file_that_outgrows_the_limit_gets_large_leaves_where_it_changes(lab, monkeypatch):

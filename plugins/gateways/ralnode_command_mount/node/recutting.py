@@ -25,6 +25,7 @@ from ralnode.engine.cluster.features import SMALL_LEAVES
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.file_dags import build_tree
+from ralnode.files.write.room_account import Claim
 from ralnode.files.write.sizes import WriteSize
 from ralnode.files.write.spill import Spill
 from ralnode.files.write.transaction import WriteOptions
@@ -45,6 +46,8 @@ _ATTEMPT_SECONDS: Final = 600.0
 _POLL_SECONDS: Final = 1.0
 _PARTS_MAX: Final = 8
 """The parts of one attempt. The first has the whole file, and the others follow the edits that were made meanwhile."""
+_ROOM_FACTOR: Final = 8
+"""The pool must have room for this many times a file's size. The small leaves take room that other writes cannot evict."""
 _PIECES_AT_ONCE: Final = 4
 _LATE_PIECES_MAX: Final = 8
 _LATE_BYTES_MAX: Final = 2 * LEAF_BYTES
@@ -172,14 +175,18 @@ class Recutter:
             self._writes.spiller.close(spill)
 
     async def _may_go_on(self, file: EditedFile, destination: Destination) -> bool:
-        """Tell whether the file still exists, and whether its size stays free in the pool and its quotas."""
+        """Tell whether the file still exists, and whether the pool and its quotas have room to spare."""
         if self._node.engine.members_without_feature(SMALL_LEAVES) or not self._are_mounts_current():
             return False
         if self._writes.copies.machine_count() < self._possible_copies(file):
             return False
         async with file.lock:
             is_current = await self._node.namespace.read(lambda txn: by_content.shown_files(txn.table, [file.root]))
-        size_bytes = sum(leaf.content_bytes for leaf in file.leaves) + LEAF_BYTES * len(file.unprepared(file.leaves))
+        file_bytes = sum(leaf.content_bytes for leaf in file.leaves)
+        missing_bytes = LEAF_BYTES * len(file.unprepared(file.leaves))
+        if self._writes.room.possible_shortage(Claim(destination.policy), _ROOM_FACTOR * file_bytes + missing_bytes):
+            return False
+        size_bytes = file_bytes + missing_bytes
         return bool(is_current) and await self._writes.fits_unmeasured(destination, WriteSize(size_bytes, size_bytes))
 
     def _possible_copies(self, file: EditedFile) -> int:
