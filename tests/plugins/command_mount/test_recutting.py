@@ -201,7 +201,7 @@ async def test_a_file_stays_as_it_is(lab, monkeypatch, obstacle):
 
 
 async def test_the_last_room_of_a_pool_is_left_to_other_writes(home):
-    async with running_lab(home, "26 MB") as lab:
+    async with running_lab(home, "40 MB") as lab:
         await until(lambda: lab.node.engine.active_plan)
         await lab.edit_again_and_again()
         assert (lab.attempts, lab.leaf_count) == ({}, 3)
