@@ -20,7 +20,8 @@ CHANGES = {
     "chmod": (0, lambda pool, path: (pool.mount / path).chmod(0o600)),
     "utime": (0, lambda pool, path: os.utime(pool.mount / path, (1, 1))),
     "rename": (1, lambda pool, path: (pool.mount / path).rename(pool.mount / pool.new_path())),
-    "unlink": (1, lambda pool, path: (pool.mount / path).unlink()),
+    "unlink": (0, lambda pool, path: (pool.mount / path).unlink()),
+    "unlink after fsync": (1, lambda pool, path: pool.shell(f"sync {path}; rm {path}")),
 }
 
 
