@@ -293,6 +293,7 @@ def restore_answer(
     reason = ", as possibly all that is left of older ones" if trash_later else ""
     groups = (
         (done.numbered, "{} {} came back beside what has the name now"),
+        (done.left_out, "{} {} deleted separately, and left in the trash"),
         (done.trashed, "{} later {} moved to the trash"),
         (done.discarded, "{} later {} deleted for good, because the keep is 0"),
         (done.later, "{} later {} left in place" + reason),

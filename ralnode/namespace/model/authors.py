@@ -5,13 +5,16 @@
 - A row cannot take new facts when it ends. A change that deletes or moves something therefore writes a *note*: a hidden
   row that has ended at birth, and stays as long as the trash of that change. It is the change's last row, so it has the
   dot under which the table `changes` lists the ended rows.
+- A *scratch file* was deleted by the process that created it, as SQLite deletes a finished journal. The pair in its note
+  has the dot of the file's row, and no user.
 
 Every doubt ends in no name, never in a wrong one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
@@ -24,7 +27,8 @@ from ralnode.namespace.model.table import Table
 if TYPE_CHECKING:
     from ralnode.namespace.write.batch import WriteBatch
 
-_NOTE: Final = f"r.entry = (SELECT id FROM entries WHERE name = '{AUTHORS}') AND r.born = :time"
+_IS_NOTE: Final = f"r.entry = (SELECT id FROM entries WHERE name = '{AUTHORS}')"
+_NOTE: Final = f"{_IS_NOTE} AND r.born = :time"
 """Selects the notes of one millisecond."""
 _WRITER: Final = "(SELECT id FROM writers WHERE writer = :writer)"
 
@@ -44,10 +48,31 @@ def sign[T](work: Callable[[WriteBatch], T], user: str, *, is_shared: bool = Fal
         if removed and not is_shared:
             facts = with_user(b"", batch.rows.next_dot, user)
             until = max(map(batch.endings.kept_until, removed))
-            batch.rows.insert_ended(f"{AUTHORS}/note", Content(Kind.FOLDER), facts, batch.clock, batch.clock, until)
+            _write_note(batch, facts, until)
         return result
 
     return signed if user else work
+
+
+def note_scratch(batch: WriteBatch, deleted: Row) -> None:
+    """Record that a row which has just ended was a scratch file, unless the trash has not kept its content."""
+    row = batch.table.by_id(deleted.id)
+    if row is not None and row.content.root:
+        _write_note(batch, with_user(b"", row.id, ""), row.kept_until)
+
+
+def _write_note(batch: WriteBatch, facts: bytes, until: int) -> None:
+    batch.rows.insert_ended(f"{AUTHORS}/note", Content(Kind.FOLDER), facts, batch.clock, batch.clock, until)
+
+
+def noted_times(table: Table, times: Iterable[int]) -> set[int]:
+    """Return those of these times that have a note. Only a row that ended at one of them can be a scratch file."""
+    query = f"SELECT r.born FROM rows r WHERE {_IS_NOTE} AND r.born IN (SELECT value FROM json_each(?))"
+    return {time_ms for (time_ms,) in table.db.execute(query, [json.dumps(list(times))])}
+
+
+def was_scratch(table: Table, row: Row) -> bool:
+    return any(note.facts == with_user(b"", row.id, "") for note in table.rows(_NOTE, time=row.ended))
 
 
 def with_user(facts: bytes, own: Dot, user: str) -> bytes:

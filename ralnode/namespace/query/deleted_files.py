@@ -14,6 +14,7 @@ from operator import itemgetter
 from typing import Final, NamedTuple, Protocol
 
 from ralnode.api import numbered_paths
+from ralnode.namespace.model.authors import noted_times, was_scratch
 from ralnode.namespace.model.encodings import HELD_UNINDEXED, HIDDEN, HIDDEN_ROW, HOLD_OFFSET, WAS_REWRITTEN
 from ralnode.namespace.model.rows import NEVER, Kind, folders_above, split
 from ralnode.namespace.model.table import BELOW, Table
@@ -159,6 +160,8 @@ class Removal(Protocol):
     """One or more files of one folder that were deleted in the same millisecond."""
 
     @property
+    def key(self) -> tuple[int, int]: ...
+    @property
     def path(self) -> str: ...
     @property
     def stored_folder(self) -> str: ...
@@ -170,7 +173,8 @@ def group_deletions[T: Removal](table: Table, removals: Iterable[T]) -> Iterator
     """Group removals into deletions, newest first.
 
     A deletion is a run of removals with pauses of at most a minute. If one command removed a folder together with its
-    files, the files that were deleted in it before are a deletion of their own.
+    files, the files that were deleted in it before are a deletion of their own. So are the scratch files of a run
+    (model/authors.py), which come last: beside its database, a finished journal would undo the last commit.
     """
     ordered = sorted(removals, key=lambda each: each.deleted_ms, reverse=True)
     runs = [ordered[:1]] if ordered else []
@@ -179,8 +183,12 @@ def group_deletions[T: Removal](table: Table, removals: Iterable[T]) -> Iterator
             runs.append([])
         runs[-1].append(earlier)
     folder_ends = cache(partial(_folder_ends, table))
+    noted = noted_times(table, (each.deleted_ms for each in ordered))
     for run in runs:
-        remaining = run
+        remaining, scratch = list[T](), list[T]()
+        for removal in run:
+            is_scratch = removal.deleted_ms in noted and was_scratch(table, table.by_key(removal.key))
+            (scratch if is_scratch else remaining).append(removal)
         while remaining:
             times = {each.deleted_ms for each in remaining}
             together, before = list[T](), list[T]()
@@ -190,6 +198,8 @@ def group_deletions[T: Removal](table: Table, removals: Iterable[T]) -> Iterator
                 (before if is_earlier else together).append(removal)
             yield together
             remaining = before
+        if scratch:
+            yield scratch
 
 
 def _folders_of(removal: Removal) -> set[str]:

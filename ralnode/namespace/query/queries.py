@@ -22,7 +22,7 @@ from ralnode.namespace.model.folders import IMPLIED, is_implied
 from ralnode.namespace.model.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, shown, split
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table
 from ralnode.namespace.model.trash import TRASH_ONLY
-from ralnode.namespace.query.deleted_files import deleted_files, group_deletions
+from ralnode.namespace.query.deleted_files import DeletedFile, deleted_files, group_deletions
 from ralnode.namespace.query.deleted_folders import empty_folders
 from ralnode.namespace.query.trash_summary import Deleted, list_deleted
 from ralnode.namespace.renames.followed_rows import stored_path_at, with_followed
@@ -264,12 +264,18 @@ class ReadTransaction:
         The rows have their present paths, and are sorted by them. Each path has only its newest row of the deletion.
         Empty folders count only if no deleted file is below the path.
         """
+        return map(self.rows_of_deletion, self.files_by_deletion(path, until_ms))
+
+    def files_by_deletion(self, path: str, until_ms: int) -> Iterator[list[DeletedFile]]:
+        """Yield the files of each of the `deletions`, without reading their rows."""
         files = [file for file in deleted_files(self.table, path) if file.deleted_ms <= until_ms]
         if all(file.path == path for file in files):
             files += [folder for folder in empty_folders(self.table, path) if folder.deleted_ms <= until_ms]
-        for deletion in group_deletions(self.table, files):
-            keys = {file.path: file.key for file in reversed(deletion)}
-            yield [replace(self.table.by_key(keys[each]), path=each) for each in sorted(keys)]
+        return group_deletions(self.table, files)
+
+    def rows_of_deletion(self, files: Sequence[DeletedFile]) -> list[Row]:
+        keys = {file.path: file.key for file in reversed(files)}
+        return [replace(self.table.by_key(keys[each]), path=each) for each in sorted(keys)]
 
     def versions_below(self, path: str) -> Sequence[Row]:
         """List all versions that still have content, of a file or of everything that is or was in a folder.

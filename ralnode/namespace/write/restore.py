@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import chain
 
 from ralnode.api import OccupiedError, RefusedError, numbered_paths
 from ralnode.api.past import EXAMPLE_PATHS_MAX, MixedRestoreError, Mixture, PastState
@@ -20,6 +21,7 @@ from ralnode.namespace.model.mount_marks import mark_of
 from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, decode_mtime, folders_above, split
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.users import users_in
+from ralnode.namespace.query.deleted_files import SAME_DELETION_MS, DeletedFile
 from ralnode.namespace.query.deleted_folders import ended_folders
 from ralnode.namespace.query.horizons import Horizons
 from ralnode.namespace.query.moments import read_state
@@ -51,6 +53,8 @@ class Restored:
     """The paths of the deleted files that came back beside another of their name."""
     discarded: Sequence[str] = ()
     """The later files that went for good, because their keep is 0. `trashed` does not list them."""
+    left_out: Sequence[str] = ()
+    """The files that stay in the trash, although they were deleted at about the same time."""
 
     @property
     def may_be_incomplete(self) -> bool:
@@ -63,10 +67,14 @@ def restore_deleted(batch: WriteBatch, path: str, until_ms: int = NEVER) -> Rest
     skipped.
     """
     rows, beside, taken = list[Row](), list[Row](), set[str]()
-    for deletion in ReadTransaction(batch.table).deletions(path, until_ms):
-        rows, beside, names = _sort_out(batch.table, deletion)
+    left_out: list[str] = []
+    txn = ReadTransaction(batch.table)
+    deletions = txn.files_by_deletion(path, until_ms)
+    for deletion in deletions:
+        rows, beside, names = _sort_out(batch.table, txn.rows_of_deletion(deletion))
         taken |= names
         if rows or beside:
+            left_out = _left_out(deletion, chain.from_iterable(deletions))
             break
     _bring_back(batch, path, rows)
     numbered = []
@@ -79,7 +87,19 @@ def restore_deleted(batch: WriteBatch, path: str, until_ms: int = NEVER) -> Rest
         if folder.ended in times and not batch.table.exists(folder.path):
             with suppress(OccupiedError):  # a file has taken the name of a folder above
                 batch.bring_back([(folder.path, folder)])
-    return Restored([*rows, *numbered], taken=sorted(taken), numbered=[row.path for row in numbered])
+    return Restored([*rows, *numbered], taken=sorted(taken), numbered=[row.path for row in numbered], left_out=left_out)
+
+
+def _left_out(restored: Sequence[DeletedFile], others: Iterable[DeletedFile]) -> list[str]:
+    """Return the paths of the other files that were deleted in one run with the restored ones."""
+    paths: set[str] = set()
+    began_ms = restored[-1].deleted_ms
+    for file in sorted(others, key=lambda each: each.deleted_ms, reverse=True):
+        if began_ms - file.deleted_ms > SAME_DELETION_MS:
+            break
+        began_ms = min(began_ms, file.deleted_ms)
+        paths.add(file.path)
+    return sorted(paths.difference(file.path for file in restored))
 
 
 def _sort_out(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], list[Row], set[str]]:

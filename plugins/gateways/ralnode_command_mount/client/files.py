@@ -70,6 +70,7 @@ class FileHandlers:
         parent, entry = self._names.new_entry(request, name, attributes)
         content = await self._editor.reserve(entry, Target(parent.path(entry.name)))
         inode = self._names.add_new(parent, entry)
+        inode.editable().creator_id = request.pid
         self._editor.attach(inode, content)
         await self._editor.anchors.add(inode)
         return self._presentation.entry_out(inode) + self._opened(inode, _WRITING)
@@ -254,6 +255,7 @@ class FileHandlers:
             self._editor.guard.check(inode)
             await self._editor.commit(inode)
         await self._names.node.flush(inode.entry.root)
+        inode.editable().is_listed_by_creator = False
 
     def release(self, request: Request, handle: int) -> Coroutine[Any, Any, None]:
         """End a handle. The inode is looked up at once, since the kernel may forget it before the answer."""

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 from ralnode.util.filenames import unescape_name
 from ralnode_command_mount.client.path_lock import PathLock
+from ralnode_command_mount.fuse import callers
 from ralnode_command_mount.fuse.abi import ROOT_ID
 from ralnode_command_mount.messages import Attributes, MountEntry
 
@@ -60,9 +61,11 @@ class Edits:
         "conflict_at",
         "content",
         "created_at",
+        "creator_id",
         "has_unfinished_version",
         "has_unstored_time",
         "is_interrupted",
+        "is_listed_by_creator",
         "is_setting_acl",
         "leaves_changed_in_save",
         "lock",
@@ -101,6 +104,10 @@ class Edits:
         """The change time that the node gave this mount's last write. Samba needs a commit to change nothing in `stat`."""
         self.created_at = float("-inf")
         """The monotonic time at which this mount created the file."""
+        self.creator_id: int | None = None
+        """The thread that created the file through this mount."""
+        self.is_listed_by_creator = False
+        """Whether that thread's process has listed the file's folder since the file was created or last synced."""
         self.conflict_at = float("-inf")
         """The monotonic time at which the file became a conflict copy. For a moment, the kernel knows its old name."""
         self.transient: tuple[str, ...] = ()
@@ -112,6 +119,9 @@ class Edits:
     @property
     def was_created_here(self) -> bool:
         return self.created_at > float("-inf")
+
+    def is_creator(self, thread_id: int) -> bool:
+        return self.creator_id is not None and callers.is_same_process(thread_id, self.creator_id)
 
     def check(self) -> None:
         """Raise the error with which changes were lost, if any were."""

@@ -75,6 +75,9 @@ class ListingHandlers:
         if listing is None or not offset or offset < listing.page_offset:
             await self._anchors.update(folder.children.values())
             listing = self._listings[handle] = _Listing(folder)
+            for child in folder.children.values():
+                if child.edits is not None and child.edits.is_creator(request.pid):
+                    child.edits.is_listed_by_creator = True
         while offset >= listing.page_offset + len(listing.page) and listing.next_start is not None:
             await self._turn_page(folder, listing)
         is_fresh = folder.changed_at < listing.asked_at > time.monotonic() - CACHE_SECONDS

@@ -6,6 +6,7 @@ signal, although programs do not expect EINTR from a file, and only once, so a l
 
 from __future__ import annotations
 
+import os
 import signal
 from pathlib import Path
 from typing import Final
@@ -25,6 +26,11 @@ def is_killed(thread_id: int) -> bool:
         return bool(int(fields[_FLAGS_FIELD]) & _KILLED_FLAG or int(fields[_PENDING_FIELD]) & _SIGKILL_MASK)
     except OSError, ValueError, IndexError:
         return False
+
+
+def is_same_process(thread_id: int, other_id: int) -> bool:
+    """Tell whether two threads belong to one process. Two threads count as strangers once either has ended."""
+    return thread_id == other_id or os.access(f"/proc/{thread_id}/task/{other_id}", os.F_OK)
 
 
 def is_samba(thread_id: int) -> bool:
