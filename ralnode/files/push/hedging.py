@@ -21,12 +21,16 @@ async def on_enough_peers(
     which it has succeeded.
 
     The step goes on with a late peer while the next one is tried. If the next one is quicker, the late one is passed over.
+
+    A peer that seems too slow to be tried yet is pinged instead. If it is frozen too, it falls silent at about the same
+    time as the first, so that their timeouts do not add up.
     """
     if len(order) == 1:  # tasks would only cost time
         return list(order) if await succeeds(step, order[0]) else []
     untried = list(order)
     done: list[NodeId] = []
     running: dict[asyncio.Task[bool], NodeId] = {}
+    pings: dict[NodeId, asyncio.Task[bool]] = {}
     try:
         while machines.count(done) < machine_count:
             for node in list(untried):
@@ -35,20 +39,24 @@ async def on_enough_peers(
                 if is_needed and recipients.is_ready(node):
                     untried.remove(node)
                     running[asyncio.create_task(succeeds(step, node), name="push to a peer")] = node
+                elif node not in pings and any(map(recipients.is_awaited, running.values())):
+                    pings[node] = asyncio.create_task(succeeds(recipients.ping, node), name="ping a peer")
             if not running:
                 break
-            timeout = HEDGE_SECONDS / 3 if untried else None
-            ended, _ = await asyncio.wait(running, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-            for task in ended:
-                node = running.pop(task)
-                if task.result():
+            timeout = HEDGE_SECONDS / 3 if untried or pings else None
+            await asyncio.wait(running, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+            for task, node in list(running.items()):
+                if task.done() and task.result():
                     done.append(node)
+                if task.done() or node in recipients.silent:
+                    task.cancel()
+                    del running[task]
         for node in running.values():
             if order.index(node) < order.index(done[-1]):
                 recipients.pass_over(node)
         return done
     finally:
-        for task in running:
+        for task in (*running, *pings.values()):
             task.cancel()
 
 

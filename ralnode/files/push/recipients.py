@@ -119,6 +119,10 @@ class Recipients:
         )
         return self._links[node].waited_seconds(now) > HEDGE_SECONDS + 2 * expected_seconds
 
+    def is_awaited(self, node: NodeId) -> bool:
+        """Tell whether a peer's oldest call has taken longer than it does on a fast link."""
+        return self._links[node].waited_seconds(time.monotonic()) > HEDGE_SECONDS
+
     def window_bytes(self, node: NodeId | None = None) -> int:
         """Return how many bytes may be in flight to a peer, or to the one that has last taken blocks."""
         link = self._last_link if node is None else self._links[node]
@@ -139,7 +143,7 @@ class Recipients:
         """Send a request to store or preload blocks."""
         link = self._links[node]
         if request.blocks and link.has_failed_slowly:
-            await self.send_blocks(node, Method.STORE_BLOCKS, StoreRequest())
+            await self.ping(node)
         own_vector = self._engine.version_vector()
 
         def send(vector_field: VectorField) -> Awaitable[bytes]:
@@ -150,6 +154,10 @@ class Recipients:
         if link.pacer is None or link.pacer.bytes_per_second != answer.bytes_per_second:
             link.pacer = Pacer(answer.bytes_per_second) if answer.bytes_per_second else None
         return answer
+
+    async def ping(self, node: NodeId) -> None:
+        """Make a call without blocks, which any link carries at once."""
+        await self.send_blocks(node, Method.STORE_BLOCKS, StoreRequest())
 
     async def check_blocks(self, node: NodeId, keys: Sequence[BlockKey], write_began_at: float) -> States:
         """Return how a peer holds each block, once it has read those that it got before the monotonic time `write_began_at`.

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import os
+import time
 
 import pytest
 from pools.home_nodes import add, faults_of
@@ -218,6 +219,28 @@ async def test_a_frozen_peer_is_replaced_by_another_and_then_tried_last(tmp_path
         assert await whole_holders([healthy], writer, "photo")
         assert writer.pusher.recipients.is_passed_over(stuck.identity.id)
         frozen.thaw()
+
+
+async def test_two_frozen_peers_that_were_measured_as_slow_cost_a_write_one_timeout(tmp_path, monkeypatch):
+    monkeypatch.setattr(recipients, "HEDGE_SECONDS", 0.05)
+    async with pool(tmp_path, {"node.second_copy_wait_seconds": "2"}, {}, {}) as (writer, *peers):
+        links = [writer.pusher.recipients._links[peer.identity.id] for peer in peers]
+        for link in links:  # a call has outlasted an earlier freeze
+            now = time.monotonic()
+            link.end(link.begin(64 * KIB, 0.0, now - 14), now, has_succeeded=True)
+        ended_sizes, end = [], recipients.Link.end
+
+        def note_end(link, call, *arguments, **options):
+            ended_sizes.append(call.size_bytes)
+            end(link, call, *arguments, **options)
+
+        monkeypatch.setattr(recipients.Link, "end", note_end)
+        freezes = [Freeze(peer) for peer in peers]
+        await put(writer, "photo", os.urandom(200 * KIB))
+        assert sum(size_bytes > 200 * KIB for size_bytes in ended_sizes) == 1
+        assert PUSHES_FAILING in faults_of(writer)
+        for frozen in freezes:
+            frozen.thaw()
 
 
 @SIZES
