@@ -182,6 +182,21 @@ class FileIndex:
         """Return the entries that are on the disk directly in a directory, by path."""
         return {entry.path: entry for entry in self._select(folder, "parent = ? AND presence = 0", parent)}
 
+    def count_children(self, folder: str) -> list[tuple[bytes, int, bool]]:
+        """Return each directory that has `children`, their number, and whether any of them may have a mark."""
+        query = f"SELECT parent, count(*), max(instr(stamp, '-')) > 0 FROM files WHERE {_FOLDER} AND presence = 0 GROUP BY parent"
+        with self._connected() as db:
+            return db.execute(query, (folder,)).fetchall()
+
+    def iter_children(self, folder: str, parent: bytes) -> Iterator[IndexEntry]:
+        """Yield the `children` of a directory, with only a page of them in memory."""
+        where = f"parent = ? AND name >= ? AND presence = 0 ORDER BY name LIMIT {_BULK_ENTRIES}"
+        page = self._select(folder, where, parent, b"")
+        while len(page) == _BULK_ENTRIES:
+            yield from page[:-1]
+            page = self._select(folder, where, parent, split_local(page[-1].path)[1])
+        yield from page
+
     def has_entries_within(self, folder: str, path: bytes) -> bool:
         """Tell whether there is an entry of any presence at a path or below it. The path must not be empty."""
         return bool(

@@ -13,6 +13,9 @@ A file with the lineage of its entry (localfs/file_identity.py) is normally an e
 - The lineage has been *ended*, because the earlier file was released for deletion or stored under another name.
 - Its directory is *refilled*: all of its files have been replaced by others, as on a camera's card.
 - It is on a FAT disk, and has the stamp of its entry but other content.
+
+A directory is *settled* if each of its entries belongs to an unchanged file, and no lineage in it has ended. Its entries
+are not read again after the first question, since they describe no newcomer and need no update.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain, dropwhile, islice
+from itertools import batched, chain, dropwhile
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -55,7 +58,6 @@ entries ahead of those that it sends.
 _FOLDER_WEIGHT: Final = 12
 """The number of entries that a cached folder counts for by itself."""
 _LOOKUP_ENTRIES: Final = 900
-_PAGE_ENTRIES: Final = 5000
 
 
 class _StoredFile(NamedTuple):
@@ -90,6 +92,8 @@ class PreviousAdds:
         """The folders of the files that `expect` was last given, in order."""
         self._refilled: set[bytes] = set()
         """The refilled directories that `compare` has found."""
+        self._is_settled: dict[bytes, bool] = {}
+        """Whether `compare` has found a directory settled, for each directory of the index."""
         self._earlier_state: dict[str, Any] = {}
         """The state that `compare` has found in the index. It is empty if this source was not added before."""
         self._recorded_hashes = array("q")
@@ -200,13 +204,38 @@ class PreviousAdds:
     def compare(self, added: Added) -> None:
         """Compare the whole add with the index, in preparation for `newcomers` and `record`. This blocks."""
         self._refilled = set()
+        self._is_settled = {}
         self._recorded_hashes = array("q")
         try:
             self._earlier_state = self._index.state(self._key)
             if self._was_added_before:
-                self._refilled = self._find_refilled(added)
+                self._compare_folders(added)
         except LocalError:
             self._earlier_state = {}
+            self._is_settled = {}
+
+    def _compare_folders(self, added: Added) -> None:
+        """Find the settled and the refilled directories, in one pass over the add."""
+        unchanged_counts = Counter[bytes]()
+        with_survivor = set()
+        for page in batched(added.files, _LOOKUP_ENTRIES, strict=False):
+            survivors = [file.item for file in page if file.unchanged]
+            unchanged_counts.update(map(_parent_of, survivors))
+            for file, entry in self._with_entries(file for file in page if not file.unchanged):
+                is_same_inode = file.item.stamp.inode == entry.stamp.inode
+                is_born_later = file.item.birth_ns > entry.stamp.ctime_ns  # a new file may reuse an inode
+                if entry.kind == FILE and is_same_inode and not is_born_later:
+                    survivors.append(file.item)
+            for parent, name in map(split_local, map(_index_path, survivors)):
+                with_survivor.add((parent, True))  # any survivor shows that the dot files were merely saved
+                with_survivor.add((parent, name.startswith(b".")))
+        for parent, count, has_mark in self._index.count_children(self._key):
+            self._is_settled[parent] = count == unchanged_counts[parent] and self._is_same_profile and not has_mark
+        self._refilled = self._find_refilled(added.target, with_survivor)
+
+    def _unsettled(self, files: Iterable[IngestedFile]) -> Iterator[IngestedFile]:
+        """Yield all but the unchanged files of the settled directories."""
+        return (file for file in files if not (file.unchanged and self._is_settled.get(_parent_of(file.item))))
 
     @property
     def _was_added_before(self) -> bool:
@@ -224,7 +253,7 @@ class PreviousAdds:
         edits of the old ones.
         """
         if self._refilled:
-            refilled = [entry.path for entry in self._all_entries() if self._is_in_refilled(entry.path)]
+            refilled = [entry.path for entry in self._unsettled_entries() if self._is_in_refilled(entry.path)]
             self._index.update(self._key, removed=refilled)
 
     def newcomers(self, files: Sequence[IngestedFile]) -> dict[str, int]:
@@ -235,6 +264,7 @@ class PreviousAdds:
         may still replace a row that was written since the file's lineage began.
         """
         has_index = self._was_added_before
+        files = list(self._unsettled(files))
         try:
             edits = {entry.path for file, entry in self._with_entries(files) if self._is_version_of(file, entry)}
         except LocalError:
@@ -267,27 +297,19 @@ class PreviousAdds:
             return False
         return self._is_same_profile and _root_of(file) != entry.digest
 
-    def _find_refilled(self, added: Added) -> set[bytes]:
+    def _find_refilled(self, target: AddTarget, with_survivor: set[tuple[bytes, bool]]) -> set[bytes]:
         """Return the directories that had several files and have none of them left, as after `rm camera/*`.
 
         An editor's save also creates a new file, but seldom for every file in a directory. Files with dot names are
-        counted apart, since `*` does not match them.
+        counted apart, since `*` does not match them: `with_survivor` pairs a directory with whether dot names are meant.
         """
-        with_survivor = set()
-        for file, entry in self._with_entries(added.files):
-            is_same_inode = file.item.stamp.inode == entry.stamp.inode
-            is_born_later = file.item.birth_ns > entry.stamp.ctime_ns  # a new file may reuse an inode
-            if entry.kind == FILE and is_same_inode and not is_born_later:
-                parent, name = split_local(entry.path)
-                with_survivor.add((parent, True))  # any survivor shows that the dot files were merely saved
-                with_survivor.add((parent, name.startswith(b".")))
         lost_counts: Counter[tuple[bytes, bool]] = Counter()
-        for entry in self._all_entries():
+        for entry in self._unsettled_entries():
             parent, name = split_local(entry.path)
             group = (parent, name.startswith(b"."))
             if entry.kind != FILE or group in with_survivor:
                 continue
-            if not added.target.leaves_out(escape_path(entry.path)):
+            if not target.leaves_out(escape_path(entry.path)):
                 lost_counts[group] += 1
         return {parent for (parent, _), count in lost_counts.items() if count > 1}
 
@@ -309,7 +331,9 @@ class PreviousAdds:
             state["profile"] = ""  # while entries of two profiles are mixed, none may be used
         try:
             changed: list[IndexEntry] = []
-            for files, outcome in pages:
+            for page, outcome in pages:
+                may_end_lineages = outcome.path != target.path or outcome.stored_as
+                files = page if may_end_lineages else list(self._unsettled(page))
                 entries = list(_entries_of(files, target, outcome))
                 changed += self._changed_among(entries, files)
                 if self._was_added_before:
@@ -339,7 +363,7 @@ class PreviousAdds:
             return at < len(hashes) and hashes[at] == hash(path)
 
         gone = []
-        for entry in self._all_entries():
+        for entry in self._unsettled_entries():
             if is_recorded(entry.path):
                 continue
             is_usable = self._is_same_profile and not self._is_in_refilled(entry.path)
@@ -354,21 +378,15 @@ class PreviousAdds:
         """Yield the files that the index had before this add, each with its entry."""
         if not self._was_added_before:
             return
-        remaining = iter(files)
-        while page := list(islice(remaining, _LOOKUP_ENTRIES)):
+        for page in batched(files, _LOOKUP_ENTRIES, strict=False):
             by_path = {_index_path(file.item): file for file in page}
             for path, entry in self._index.with_paths(self._key, by_path).items():
                 yield by_path[path], entry
 
-    def _all_entries(self) -> Iterator[IndexEntry]:
-        # A file that was added alone has the empty path, and the pages begin after that path.
-        single = self._index.get(self._key, b"")
-        if single is not None:
-            yield single
-        after = b""
-        while page := self._index.page(self._key, after, _PAGE_ENTRIES):
-            yield from page
-            after = page[-1].path
+    def _unsettled_entries(self) -> Iterator[IndexEntry]:
+        for parent, is_settled in self._is_settled.items():
+            if not is_settled:
+                yield from self._index.iter_children(self._key, parent)
 
 
 def destination_of(key: str) -> str | None:

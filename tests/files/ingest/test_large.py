@@ -20,8 +20,8 @@ from ralnode.control.uploads import AddQuery, resolve_options
 from ralnode.core.process.logs import logger
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import Profile
-from ralnode.files.ingest import AddOptions, UploadFile
-from ralnode.files.ingest.previous_adds import PreviousAdds
+from ralnode.files.ingest import AddOptions, UploadFile, file_index
+from ralnode.files.ingest.previous_adds import KEY_PREFIX, PreviousAdds
 from ralnode.files.write.sound_copies import SoundCopies
 from ralnode.files.write.sync import SyncCommitter
 from ralnode.files.write.transaction import WriteTransaction
@@ -51,7 +51,7 @@ class Lab:
             (path := (top or self.top) / name).parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
 
-    async def add(self, name, *, in_parts=True, top=None, excludes=(), xattr_bytes_max=0, **params):
+    async def add(self, name, *, in_parts=True, top=None, excludes=(), xattr_bytes_max=0, unread=(), **params):
         top = top or self.top
 
         def send():
@@ -59,7 +59,7 @@ class Lab:
             selection = Selection(Excludes.of(excludes))
             body = pack(
                 top,
-                lambda items: [0] * len(items),
+                lambda items: [item.stamp.size_bytes if item.pool_path in unread else 0 for item in items],
                 lambda _: "",
                 hidden=False,
                 selection=selection,
@@ -76,6 +76,12 @@ class Lab:
     async def rows(self, name):
         rows = await self.node.writes.namespace_db.read(lambda names: list(names.everything(name)))
         return {path.removeprefix(f"{name}/"): (row.content, row.facts) for path, row in rows}
+
+    def indexed(self):
+        """Return for each indexed path whether its lineage goes on."""
+        (key,) = self.node.file_index.keys_with_entries(KEY_PREFIX)
+        entries = self.node.file_index.page(key, b"", 100)
+        return {entry.path.decode(): entry.is_continued_by(entry.lineage) for entry in entries}
 
     async def texts(self, name):
         files = [path for path, (content, _) in (await self.rows(name)).items() if content.kind is Kind.FILE]
@@ -496,3 +502,34 @@ async def test_the_folders_of_one_question_share_a_count_of_copies(lab, monkeypa
     offsets = await lab.node.ingest.resume_offsets(files, options)
     assert [file.path for file, offset in zip(files, offsets, strict=True) if not offset] == ["a-b/3", "b/c/d/1"]
     assert rounds == round_sizes
+
+
+@pytest.mark.parametrize("in_parts", [False, True])
+async def test_the_index_of_an_unchanged_folder_is_read_once(lab, monkeypatch, in_parts):
+    def counted(columns):
+        decoded.append(decode(columns))
+        return decoded[-1]
+
+    await lab.add("top")
+    lab.write({"a/1": "edited", "b/c/d/new": "new"})
+    (lab.top / "a/4").unlink()
+    decoded, decode = [], file_index._entry
+    monkeypatch.setattr(file_index, "_entry", counted)
+    monkeypatch.setattr(file_index, "_BULK_ENTRIES", 2)
+    await lab.add("top", in_parts=in_parts, unread=FILES.keys() - {"a/1"})
+    assert sum(not entry.path.startswith(b"a/") for entry in decoded) == 10
+    assert [lab.answer[f"{what}_count"] for what in ("new", "changed", "same", "missing")] == [1, 1, 13, 1]
+    assert not lab.answer["moved_aside"]
+    assert lab.indexed() == dict.fromkeys(FILES.keys() - {"a/4"} | {"b/c/d/new"}, True)
+
+
+@pytest.mark.parametrize("in_parts", [False, True])
+async def test_an_unchanged_file_that_got_another_name_stays_a_newcomer(lab, tmp_path, in_parts):
+    await lab.add("top")
+    await lab.add("copy", origin="")  # this keeps the content live
+    lab.write({"1": "another file"}, tmp_path)
+    await lab.add("1", top=tmp_path / "1", to="top/a", origin="", replace=True)
+    await lab.add("top", in_parts=in_parts, unread=FILES, keep_both=True)
+    assert [path for path, goes_on in lab.indexed().items() if not goes_on] == ["a/1"]
+    await lab.add("top", in_parts=in_parts, unread=FILES)
+    assert [each["path"] for each in lab.answer["moved_aside"]] == ["top/a/1"]
