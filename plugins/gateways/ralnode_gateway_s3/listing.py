@@ -126,13 +126,12 @@ class _Walk:
         while levels and len(self.found) < self._limit:
             level = levels[-1]
             if level.page:
+                self._take_files(level)
                 item = level.page.popleft()
                 key = _key(item)
                 if not key.startswith(self._prefix):
                     return
-                if level.page and not (item.is_folder or self._delimiter or "/" in level.start):
-                    self.found.append(ListedKey(key, item))  # the usual case; a later entry advances `level.start`
-                elif inner := await self._visit(level, item, key):
+                if inner := await self._visit(level, item, key):
                     levels.append(inner)
             elif not level.is_last:
                 await self._read(level)
@@ -140,6 +139,17 @@ class _Walk:
                 levels.pop()
                 if level.empty is not None and len(self.found) == level.count:
                     self.found.append(ListedKey(_key(level.empty), level.empty))
+
+    def _take_files(self, level: _Level) -> None:
+        """Add the leading files of a page, which is the usual case. One entry is left, to advance `level.start`."""
+        page = level.page
+        if self._delimiter or "/" in level.start:
+            return
+        for _ in range(min(len(page), self._limit - len(self.found)) - 1):
+            key = page[0].path.partition("/")[2]
+            if page[0].is_folder or not key.startswith(self._prefix):
+                return
+            self.found.append(ListedKey(key, page.popleft()))
 
     async def is_key(self, folder: Summary) -> bool:
         """Tell whether a folder is listed as a key regardless of what the walk finds in it. In a listing of versions,

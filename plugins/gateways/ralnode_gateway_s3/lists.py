@@ -80,8 +80,8 @@ class Lists:
         for (key, item), version_id, is_latest, is_deletion in found[: params.limit]:
             if item:
                 which = to_markup([("VersionId", version_id), ("IsLatest", "true" if is_latest else "false")])
-                facts = params.key_and_time(key, item) if is_deletion else params.facts(key, item)
-                about.append(("DeleteMarker" if is_deletion else "Version", Markup(which + facts + _OWNER)))
+                facts = params.facts(key, item, is_deletion=is_deletion)
+                about.append(("DeleteMarker" if is_deletion else "Version", [Markup(which + facts + _OWNER)]))
         return answer("ListVersionsResult", [*params.head(page), *about, *params.folders(page)])
 
     async def _versions_after(self, params: _ListParams, marker: str, version: str) -> list[_Version]:
@@ -155,18 +155,18 @@ class _ListParams:
 
     def listing(self, page: Page, about: Sequence[Node], owner: str) -> Response:
         """Return the response of ListObjects. `about` holds its paging elements, and `owner` is added to each object."""
-        contents = [("Contents", Markup(self.facts(key, item) + owner)) for key, item in page.entries if item]
-        return answer("ListBucketResult", [*self.head(page), *about, *contents, *self.folders(page)])
+        contents = [f"<Contents>{self.facts(key, item)}{owner}</Contents>" for key, item in page.entries if item]
+        return answer("ListBucketResult", [*self.head(page), *about, Markup("".join(contents)), *self.folders(page)])
 
     def folders(self, page: Page) -> Sequence[Node]:
         return [("CommonPrefixes", [("Prefix", self.text(key))]) for key, item in page.entries if not item]
 
-    def facts(self, key: str, item: Summary) -> str:
+    def facts(self, key: str, item: Summary, *, is_deletion: bool = False) -> str:
         """Return an object's elements as XML. A page has thousands of them, for which nodes would be too slow."""
+        head = f"<Key>{escaped(self.text(key))}</Key><LastModified>{_format_time(item.modified_ms)}</LastModified>"
+        if is_deletion:
+            return head
         return (
-            f'{self.key_and_time(key, item)}<ETag>"{escaped(item.etag)}"</ETag><Size>{item.size_bytes}</Size>'
+            f'{head}<ETag>"{escaped(item.etag)}"</ETag><Size>{item.size_bytes}</Size>'
             "<StorageClass>STANDARD</StorageClass>"
         )
-
-    def key_and_time(self, key: str, item: Summary) -> str:
-        return f"<Key>{escaped(self.text(key))}</Key><LastModified>{_format_time(item.modified_ms)}</LastModified>"

@@ -12,17 +12,16 @@ from xml.sax.saxutils import escape
 
 from ralnode_gateway_s3.errors import S3Error
 
-Node: TypeAlias = "tuple[str, str | int | Sequence[Node]]"
-"""An element to write: its name, and its text or children."""
+Node: TypeAlias = "tuple[str, str | int | Sequence[Node]] | Markup"
+"""An element to write: its name, and its text or children. Elements may also be XML already."""
 
 _SPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 _CONTROL: Final = re.compile("[\x00-\x08\x0b-\x1f\ufffe\uffff\ud800-\udfff]")
 """The characters that are replaced on output, because XML cannot carry them unchanged."""
-_needs_change: Final = re.compile(f"[&<>{_CONTROL.pattern[1:]}").search
 
 
 class Markup(str):
-    """The content of an element that is XML already, and is written unchanged."""
+    """Elements that are XML already, and are written unchanged."""
 
     __slots__ = ()
 
@@ -35,14 +34,20 @@ def write(name: str, content: str | int | Sequence[Node]) -> bytes:
 
 
 def escaped(text: str) -> str:
-    return _CONTROL.sub("\ufffd", escape(text)) if _needs_change(text) else text
+    if text.isprintable() and not ("&" in text or "<" in text or ">" in text):
+        return text
+    return _CONTROL.sub("\ufffd", escape(text))
 
 
 def to_markup(nodes: Iterable[Node]) -> str:
-    parts = []
-    for name, content in nodes:
+    parts: list[str] = []
+    for node in nodes:
+        if isinstance(node, Markup):
+            parts.append(node)
+            continue
+        name, content = node
         if isinstance(content, str):
-            text = content if isinstance(content, Markup) else escaped(content)
+            text = escaped(content)
         else:
             text = str(content) if isinstance(content, int) else to_markup(content)
         parts.append(f"<{name}>{text}</{name}>")

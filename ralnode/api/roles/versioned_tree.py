@@ -10,6 +10,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
+import msgspec
+
 from ralnode.api.roles.tree import ANY, Condition, Item, Tree
 
 
@@ -24,7 +26,7 @@ class FileVersion:
     is_deletion: bool = False
 
 
-class Summary(NamedTuple):
+class Summary(msgspec.Struct, frozen=True, gc=False):
     """The attributes of an `Item` that an object store lists. They are much quicker to read than the whole item."""
 
     path: str

@@ -150,7 +150,7 @@ def summarize(txn: ReadTransaction, top: str, start: str, limit: int, *, is_deep
 
 def _summary_or_entry(table: Table, path: str, columns: Sequence[Any]) -> Summary | DirEntry:
     """Convert the `COLUMNS` of an ordinary file without building its row and its item, which take most of the time."""
-    _, _, _, _, kind, root, size_bytes, _, _, _, _, _, facts, born, *_ = columns
+    kind, root, size_bytes, _, _, _, _, _, facts, born = columns[4:14]
     table.check_row(columns)
     if kind == Kind.FILE and born and not may_have_original(facts):
         return Summary(path, False, size_bytes, decode_etag(facts) or _derived_etag(root), born)

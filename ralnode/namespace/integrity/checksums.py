@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import sqlite3
 import struct
-from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
@@ -77,15 +76,11 @@ def checksum(*values: Any) -> int:
     return int.from_bytes(hashed.digest())
 
 
-def row_checksum(writer: Any, values: Sequence[Any]) -> int:
-    """Return the checksum of a row, from its full 36-byte writer and its `ROW_FIELDS`."""
-    return _checksum_of_fields(writer, *values)
-
-
-def _checksum_of_fields(
+def row_checksum(
     writer: Any, number: Any, parent: Any, name: Any, kind: Any, root: Any, size: Any, dag: Any, leaves: Any,
     leaf_bytes: Any, interiors: Any, interior_bytes: Any, facts: Any, born: Any, ended: Any, until: Any, beside: Any,
 ) -> int:  # fmt: skip
+    """Return the checksum of a row, from its full 36-byte writer and its `ROW_FIELDS`."""
     try:
         numbers = _ROW_NUMBERS.pack(
             number, kind, size, dag, leaves, leaf_bytes, interiors, interior_bytes, born, ended, until, beside,
@@ -139,7 +134,7 @@ because verification.py, also that of the last release, takes a file without the
 def add_functions(db: sqlite3.Connection) -> None:
     """Give a connection the SQL functions that this module's statements use."""
     db.create_function("checksum", -1, checksum, deterministic=True)
-    db.create_function("row_checksum", -1, _checksum_of_fields, deterministic=True)
+    db.create_function("row_checksum", -1, row_checksum, deterministic=True)
     db.create_function("require", 1, _require)
 
 

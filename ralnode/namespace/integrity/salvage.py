@@ -267,7 +267,7 @@ class _IntactRecords:
             if row is None:
                 continue
             key = (local_id, number)
-            computed_sum = row_checksum(writer, (number, *values))
+            computed_sum = row_checksum(writer, number, *values)
             if self._is_checked and stored_sums.get(key) == computed_sum:
                 self.rows[row.id] = row
                 computed_sums[row.id] = computed_sum

@@ -54,7 +54,7 @@ def check_all(db: sqlite3.Connection) -> None:
     check_small_tables(db)
     writers = dict(db.execute("SELECT id, writer FROM writers"))
     rows = db.execute(f"SELECT writer, {', '.join(ROW_FIELDS)}, {STORED} FROM rows r")
-    _compare(db, ROWS, "rows", ((row_checksum(writers.get(row[0]), row[1:17]), row[17]) for row in rows))
+    _compare(db, ROWS, "rows", ((row_checksum(writers.get(row[0]), *row[1:17]), row[17]) for row in rows))
     if db.execute(_TOTALS).fetchone():
         raise DamagedError("the totals of a folder are wrong")
 

@@ -317,7 +317,7 @@ class Table:
     def check_row(self, found: Sequence[Any]) -> None:
         """Raise DamagedError unless these COLUMNS match their checksum."""
         # The columns are the writer, the 16 `ROW_FIELDS`, and the stored checksum.
-        if row_checksum(self.writer_of(found[0]), found[1:17]) != found[17]:
+        if row_checksum(self.writer_of(found[0]), *found[1:17]) != found[17]:
             raise DamagedError("a row does not match its checksum")
 
     def rows(self, where: str, **values: Any) -> Iterator[Row]:

@@ -166,11 +166,11 @@ class ReadTransaction:
 
     def _files[E](self, folder: str, start: str, convert: _Convert[E]) -> Generator[E]:
         """Yield the entries of a folder that have a row, including subfolders, in the order of their names."""
-        query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.shown >= ? ORDER BY r.shown"
+        query = f"SELECT {COLUMNS}, r.shown FROM rows r WHERE r.parent = ? AND r.shown >= ? ORDER BY r.shown"
         prefix = joined(folder, "")
         with closing(self.table.db.execute(query, (folder, start))) as rows:
             for row in rows:
-                yield convert(self.table, prefix + row[0], row[1:])
+                yield convert(self.table, prefix + row[-1], row)
 
     def _folders(self, folder: str, start: str) -> Generator[DirEntry]:
         """Yield the nonempty subfolders in the order of their names, some of them twice. Each costs one index

@@ -168,7 +168,7 @@ class RowWriter:
             row[1], parent, name, int(content.kind), content.root, content.size_bytes, content.dag_bytes,
             content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times,
         )  # fmt: skip
-        checksum = row_checksum(self.table.writer_of(row[0]), values)
+        checksum = row_checksum(self.table.writer_of(row[0]), *values)
         for folder in self.table.usage_bounds:
             if is_within(path, folder):
                 self.table.usage_bounds[folder] += content.size_bytes + name_bytes(path, facts)
