@@ -255,6 +255,25 @@ async def test_sync_and_keys_wait_for_both_disks_and_fsync_sends_what_was_deferr
         assert not unflushed()
 
 
+@pytest.mark.parametrize("occasion", ["watched write", "stop"])
+async def test_a_deferred_deletion_is_sent_before_a_watched_write_or_a_stop(tmp_path, monkeypatch, occasion):
+    monkeypatch.setattr(pusher, "FLUSH_SECONDS", NEVER_SECONDS)
+    async with pair_without_flushes(tmp_path, monkeypatch) as (writer, peer):
+
+        async def is_deleted_on_peer():
+            return not await knows(peer, "letter")
+
+        await put(writer, "letter", b"dear")
+        await writer.namespace.remove(lambda batch: batch.delete("letter"), may_defer=True)
+        assert not await is_deleted_on_peer()
+        if occasion == "stop":
+            writer.request_stop()
+            await until(is_deleted_on_peer)
+        else:
+            await add(writer, tmp_path / "watched", KIB, is_watched=True)
+            assert await is_deleted_on_peer()
+
+
 async def test_a_burst_sends_each_row_once_and_a_peer_that_has_lost_rows_gets_them_again(tmp_path, monkeypatch):
     monkeypatch.setattr(recipients, "_MERGED_SECONDS", NEVER_SECONDS)
     async with pair_without_flushes(tmp_path, monkeypatch) as (writer, peer):
