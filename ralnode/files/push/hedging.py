@@ -33,13 +33,14 @@ async def on_enough_peers(
     pings: dict[NodeId, asyncio.Task[bool]] = {}
     try:
         while machines.count(done) < machine_count:
+            is_waiting = any(map(recipients.is_awaited, running.values()))
             for node in list(untried):
                 hopeful = done + [each for each in running.values() if not recipients.is_late(each, node)]
                 is_needed = machines.count(hopeful) < min(machine_count, machines.count([*hopeful, node]))
                 if is_needed and recipients.is_ready(node):
                     untried.remove(node)
                     running[asyncio.create_task(succeeds(step, node), name="push to a peer")] = node
-                elif node not in pings and any(map(recipients.is_awaited, running.values())):
+                elif is_waiting and node not in pings and recipients.may_ping(node):
                     pings[node] = asyncio.create_task(succeeds(recipients.ping, node), name="ping a peer")
             if not running:
                 break

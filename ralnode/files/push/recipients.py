@@ -53,6 +53,8 @@ _MERGED_SECONDS: Final = 1.0
 """The time for which a peer's merge is remembered. After that the peer has flushed the rows, and reports them itself."""
 BULK_BYTES_MIN: Final = 64 * KIB
 """The size from which a call waits for room in the window. A smaller call says little about the speed of the link."""
+_PING_SECONDS: Final = 3.0
+"""The shortest time between two pings of a peer. A write can wait this much longer than `second_copy_wait`."""
 _BULK_CALLS_MAX: Final = 3
 """The most large calls in flight to one peer. Each holds a thread of the transport, which other peers need too."""
 
@@ -155,8 +157,14 @@ class Recipients:
             link.pacer = Pacer(answer.bytes_per_second) if answer.bytes_per_second else None
         return answer
 
+    def may_ping(self, node: NodeId) -> bool:
+        """Tell whether a ping would show anything new. On a slow link, every step would otherwise ping every peer."""
+        link = self._links[node]
+        return self.is_ready(node) and not link.calls and time.monotonic() > link.pinged_at + _PING_SECONDS
+
     async def ping(self, node: NodeId) -> None:
         """Make a call without blocks, which any link carries at once."""
+        self._links[node].pinged_at = time.monotonic()
         await self.send_blocks(node, Method.STORE_BLOCKS, StoreRequest())
 
     async def check_blocks(self, node: NodeId, keys: Sequence[BlockKey], write_began_at: float) -> States:
@@ -292,6 +300,7 @@ class Link:
     """Until this time, pushes try the peer only after the others."""
     has_failed_slowly: bool = False
     """Whether the last call took long to fail, as behind a firewall that drops packets."""
+    pinged_at: float = float("-inf")
     _delivered_bytes: int = 0
     _bytes_per_second: float = 0.0
     _measured_at: float = float("-inf")
