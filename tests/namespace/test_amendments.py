@@ -80,7 +80,7 @@ def test_attributes_yield_to_a_concurrent_edit_or_removal(pool, removal, early_c
         pool.nodes[one].pull(pool.nodes[other])
         assert files(home) == expected
     assert settled(pool) == expected
-    assert bool(list(home.names.txn.deletions(""))) == (removal in ("delete", "expiry"))
+    assert bool(list(home.names.txn.files_by_deletion(""))) == (removal in ("delete", "expiry"))
 
 
 def test_the_old_content_is_held_until_the_edit_has_its_copies(pool):

@@ -120,7 +120,7 @@ def _deletion_time(names: ReadTransaction, path: str) -> int:
     """Return when a path was deleted, or 0 if it is in use or was only renamed."""
     if names.stat(path) is not None:
         return 0
-    return max((row.ended for row in names.deleted_last(path)), default=0)
+    return max((file.deleted_ms for files in names.files_by_deletion(path) for file in files), default=0)
 
 
 async def _capacity(node: ControlAccess, usage: Usage, params: parameters.PreviewParams) -> ChangePreview:

@@ -188,8 +188,10 @@ class History:
         def earlier_rows(txn: ReadTransaction) -> Sequence[Row]:
             if time_ms is not None:
                 return rows_at(txn, path, time_ms, source)
-            rows = next(txn.deletions(path, deleted_ms or NEVER), [])
-            return rows if not deleted_ms or any(row.ended == deleted_ms for row in rows) else []
+            deletions = list(txn.files_by_deletion(path, deleted_ms or NEVER))
+            times = {file.deleted_ms for files in deletions for file in files}
+            is_found = deleted_ms in times if deleted_ms else bool(times)
+            return txn.rows_of_deletion(deletions[0]) if is_found else []
 
         rows = await self._namespace.read(earlier_rows)
         if not rows:

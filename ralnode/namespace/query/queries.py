@@ -255,25 +255,21 @@ class ReadTransaction:
         return [replace(twins[0], path=joined(parent, name)) for name, twins in names.items()]
 
     def deleted_last(self, path: str) -> list[Row]:
-        """Return the rows of the latest deletion at and below a path, as `deletions` does."""
-        return next(self.deletions(path), [])
+        """Return the rows of the latest deletion at and below a path."""
+        return self.rows_of_deletion(next(self.files_by_deletion(path), []))
 
-    def deletions(self, path: str, until_ms: int = NEVER) -> Iterator[list[Row]]:
-        """Yield the rows of each deletion at and below a path up to a time, newest first; see deleted_files.py.
+    def files_by_deletion(self, path: str, until_ms: int = NEVER) -> Iterator[list[DeletedFile]]:
+        """Yield the files of each deletion at and below a path up to a time, newest first; see deleted_files.py.
 
-        The rows have their present paths, and are sorted by them. Each path has only its newest row of the deletion.
         Empty folders count only if no deleted file is below the path.
         """
-        return map(self.rows_of_deletion, self.files_by_deletion(path, until_ms))
-
-    def files_by_deletion(self, path: str, until_ms: int) -> Iterator[list[DeletedFile]]:
-        """Yield the files of each of the `deletions`, without reading their rows."""
         files = [file for file in deleted_files(self.table, path) if file.deleted_ms <= until_ms]
         if all(file.path == path for file in files):
             files += [folder for folder in empty_folders(self.table, path) if folder.deleted_ms <= until_ms]
         return group_deletions(self.table, files)
 
     def rows_of_deletion(self, files: Sequence[DeletedFile]) -> list[Row]:
+        """Return the newest row of each path of a deletion, under its present path and sorted by that."""
         keys = {file.path: file.key for file in reversed(files)}
         return [replace(self.table.by_key(keys[each]), path=each) for each in sorted(keys)]
 

@@ -6,7 +6,7 @@ deleted_files.py finds the files. No `Row` is built for each, since there may be
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from heapq import nlargest
@@ -126,7 +126,7 @@ def _listed_folders(table: Table, top: str, parent: str, pattern: Pattern | None
     return listed
 
 
-def _latest_deletion(table: Table, folder: str, all_totals: Iterable[_Totals]) -> tuple[Deleted, list[_Totals]]:
+def _latest_deletion(table: Table, folder: str, all_totals: Collection[_Totals]) -> tuple[Deleted, list[_Totals]]:
     """Describe a deleted folder by its latest deletion, and return that deletion's removals too."""
     removals = next(group_deletions(table, all_totals))
     item = Deleted(
@@ -134,7 +134,7 @@ def _latest_deletion(table: Table, folder: str, all_totals: Iterable[_Totals]) -
         is_folder=True,
         file_count=sum(each.file_count for each in removals),
         size_bytes=sum(each.size_bytes for each in removals),
-        deleted_ms=removals[0].deleted_ms,
+        deleted_ms=max(each.deleted_ms for each in all_totals),  # an erase must reach a later scratch file too
         until_ms=min(each.until_ms for each in removals),
     )
     return item, removals

@@ -70,7 +70,7 @@ class FileHandlers:
         parent, entry = self._names.new_entry(request, name, attributes)
         content = await self._editor.reserve(entry, Target(parent.path(entry.name)))
         inode = self._names.add_new(parent, entry)
-        inode.editable().creator_id = request.pid
+        inode.editable().creator_id = request.pid or None  # all callers in another namespace have the id 0
         self._editor.attach(inode, content)
         await self._editor.anchors.add(inode)
         return self._presentation.entry_out(inode) + self._opened(inode, _WRITING)

@@ -8,6 +8,7 @@ import errno
 import stat
 import time
 from collections.abc import Sequence
+from functools import cache, partial
 from itertools import count
 
 from ralnode.util.filenames import unescape_name
@@ -18,7 +19,7 @@ from ralnode_command_mount.client.connection import NodeConnection
 from ralnode_command_mount.client.inodes import CACHE_SECONDS, Inode, Inodes, refusal
 from ralnode_command_mount.client.lookups import Lookups
 from ralnode_command_mount.client.presentation import Presentation
-from ralnode_command_mount.fuse import abi
+from ralnode_command_mount.fuse import abi, callers
 from ralnode_command_mount.fuse.abi import Request
 from ralnode_command_mount.messages import Attributes, MountEntry
 
@@ -75,8 +76,9 @@ class ListingHandlers:
         if listing is None or not offset or offset < listing.page_offset:
             await self._anchors.update(folder.children.values())
             listing = self._listings[handle] = _Listing(folder)
+            is_own = cache(partial(callers.is_same_process, request.pid))
             for child in folder.children.values():
-                if child.edits is not None and child.edits.is_creator(request.pid):
+                if child.edits is not None and child.edits.creator_id and is_own(child.edits.creator_id):
                     child.edits.is_listed_by_creator = True
         while offset >= listing.page_offset + len(listing.page) and listing.next_start is not None:
             await self._turn_page(folder, listing)
