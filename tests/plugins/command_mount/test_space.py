@@ -41,6 +41,8 @@ def mount():
 @pytest.fixture
 def folder(mount):
     (found := mount / os.urandom(4).hex()).mkdir()
+    # A version that was pinned while its file was open keeps its room until the mount renews its pins.
+    wait_for(lambda: free_bytes(found) > 0.6 * CAPACITY_BYTES, what="the room of the last test's files")
     yield found
     assert mount.node.ask("unstored", dismiss=True)["files"] == []
     mount.node.ask("rm", path=found.name, now=True)
