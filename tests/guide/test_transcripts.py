@@ -43,6 +43,9 @@ def test_a_block_or_comment_that_would_be_passed_over_is_refused(text):
         ("from snapshot 7f94fef2.", "from snapshot 0a1b2c3d.", True),
         ("nas ▏········· 7.1 MB of 2.0 TB", "nas ·········· 900 kB of 2.0 TB", True),
         ("[...]\n", "anything", True),
+        ("done\n[...]\n", "done\nmore\n", True),
+        ("done\n[...]\n", "failed\ndone\n", False),
+        ("done\n[...]\n", "", False),
         ("nas ·········· 7.1 MB of 2.0 TB", "nas ·········· 7.1 MB of 1.0 TB", False),
         ("stored on 2 machines", "stored on 3 machines", False),
         ("a.jpg 4.2 MB", "a.jpg 4.1 MB", False),
@@ -72,7 +75,7 @@ def follow(tmp_path):
 
 
 def test_recording_writes_what_each_machine_printed_and_the_page_then_passes(follow):
-    page = "Text.\n```console\nnas$ echo $machine\n{}attic$ echo \\\n  $machine >&2\n{}nas$ seq 9\n[...]\n```\n"
+    page = "Text.\n```console\nnas$ echo $machine\n{}attic$ echo \\\n  $machine >&2\n{}nas$ seq 9\n1\n[...]\n```\n"
     recorded = follow(page.format("stale\n", ""), is_recording=True)
     assert recorded == page.format("nas\n", "attic\n") == follow(recorded)
 

@@ -1,7 +1,7 @@
 """Reads the transcripts of the guide, compares them with real output, and writes real output into them.
 
-In a `console` block, a line `nas$ COMMAND` is typed on the machine `nas`, and the lines after it are its output. An output
-of just `[...]` is left out of the page. Comments, which readers do not see, say the rest:
+In a `console` block, a line `nas$ COMMAND` is typed on the machine `nas`, and the lines after it are its output. A last
+line `[...]` stands for the rest of an output. Comments, which readers do not see, say the rest:
 
     <!-- meanwhile on nas attic: COMMAND -->   sets the scene
     <!-- wait on nas: COMMAND -->              is repeated until it succeeds
@@ -97,12 +97,18 @@ def mask(output: str) -> list[str]:
 
 
 def matches(shown: str, printed: str) -> bool:
-    return shown == OMITTED or mask(shown) == mask(printed)
+    if not shown.endswith(OMITTED):
+        return mask(shown) == mask(printed)
+    beginning = mask(shown.removesuffix(OMITTED))
+    return mask(printed)[: len(beginning)] == beginning
 
 
 def record(text: str, printed: list[tuple[Step, str]]) -> str:
-    """Return the page with each step's output replaced by what it printed. The steps come in the page's order."""
+    """Return the page with each step's output replaced by what it printed. The steps come in the page's order.
+
+    An output that ends with `[...]` stays as it is if it still matches.
+    """
     for step, output in reversed(printed):
-        if step.span and step.output != OMITTED:
+        if step.span and not (step.output.endswith(OMITTED) and matches(step.output, output)):
             text = text[: step.span[0]] + output + text[step.span[1] :]
     return text
