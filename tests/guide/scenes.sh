@@ -33,6 +33,16 @@ fill_syncthing_folder() {
     make_file Sync/recipes.txt 2000
     make_file Sync/.stversions/recipes~1.txt 1000
 }
+install_wiki() {
+    make_file wiki/pages.db 400000
+    make_file wiki/settings.ini 300
+    sudo ralnode add wiki --to apps --wait
+}
+spoil_wiki() {
+    make_file wiki/pages.db 450000
+    make_file wiki/pages.db-wal 20000
+    sudo ralnode add wiki --to apps --replace --wait
+}
 mount_second_disk() { # an overlay, because ralnode refuses a disk that it knows to be in memory
     sudo sh -ec 'mkdir /run/disk2 /mnt/disk2; mount -t tmpfs -o size=4T tmpfs /run/disk2; cd /run/disk2; mkdir low up work
         echo "disk2 /mnt/disk2 overlay lowerdir=$PWD/low,upperdir=$PWD/up,workdir=$PWD/work,nofail" >>/etc/fstab
@@ -81,7 +91,19 @@ start_again_from_paper() {
     curl -fs $paper | sudo tar -C /root -x
     sudo ralnode offsite setup rest:http://backup.example:8000/pool --password-file /root/etc/ralnode/offsite.password --yes
 }
+partner_has_the_old_rights() { # may read papers with the old password, and sees no films
+    login='partner:correct horse battery'
+    make_file papers/taxes/2025.pdf 820000
+    curl --fail --silent --user "$login" --remote-name http://attic:9071/papers/taxes/2025.pdf
+    cmp 2025.pdf papers/taxes/2025.pdf
+    [ "$(curl -s -o /dev/null -w '%{http_code}' --user "$login" http://attic:9071/films/wedding.mp4)" = 404 ]
+}
 
+log_everything() {
+    sudo sed -i 's/^#\?log_level = .*/log_level = "debug"/' /etc/ralnode/ralnode.toml
+    sudo systemctl reset-failed ralnode
+    sudo systemctl restart ralnode
+}
 use_planner() { # NAME
     sudo sed -i "s/^#\?planner = .*/planner = \"$1\"/" /etc/ralnode/ralnode.toml
     sudo systemctl reset-failed ralnode
