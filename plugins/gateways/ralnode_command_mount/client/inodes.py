@@ -15,7 +15,7 @@ import stat
 import time
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from itertools import count, islice
 from typing import TYPE_CHECKING, Final
@@ -54,67 +54,45 @@ class Save(Enum):
     """The file was closed for its writer, because that was killed or its SMB session ended."""
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Edits:
     """The state of an inode that this mount has opened or changed."""
 
-    __slots__ = (
-        "conflict_at",
-        "content",
-        "created_at",
-        "creator_id",
-        "has_unfinished_version",
-        "has_unstored_time",
-        "is_interrupted",
-        "is_listed_by_creator",
-        "is_setting_acl",
-        "leaves_changed_in_save",
-        "lock",
-        "lost_errno",
-        "open_count",
-        "opened_mark",
-        "save",
-        "transient",
-        "transient_since",
-        "writer_count",
-        "written_ctime_ns",
-    )
-
-    def __init__(self) -> None:
-        self.lock = asyncio.Lock()
-        """Held by whoever changes the inode, or reads its edited content. Take it before the `PathLock`."""
-        self.content: EditedContent | None = None
-        """The changes that are not committed yet, if there are any."""
-        self.save = Save.CLOSED
-        self.has_unfinished_version = False
-        """Whether the last commit was unfinished, so that the node must be told when the file is closed."""
-        self.opened_mark = 0
-        """The pool's moment at which the file was opened for writing, or 0 if that is unknown."""
-        self.has_unstored_time = False
-        """Whether a folder's modification time is newer here than in the pool; see folder_times.py."""
-        self.is_interrupted = False
-        """Whether the handles that are open must not write, because earlier writes may be lost; see write_guard.py."""
-        self.is_setting_acl = False
-        """Whether the next chmod by Samba stands for an ACL; see samba.py."""
-        self.lost_errno = 0
-        """The error with which the uncommitted changes were lost, if they were. The inode is of no use afterwards."""
-        self.open_count = 0
-        self.writer_count = 0
-        """The number of open handles that may write, also through a memory map."""
-        self.written_ctime_ns = 0
-        """The change time that the node gave this mount's last write. Samba needs a commit to change nothing in `stat`."""
-        self.created_at = float("-inf")
-        """The monotonic time at which this mount created the file."""
-        self.creator_id: int | None = None
-        """The thread that created the file through this mount."""
-        self.is_listed_by_creator = False
-        """Whether that thread's process has listed the file's folder since the file was created or last synced."""
-        self.conflict_at = float("-inf")
-        """The monotonic time at which the file became a conflict copy. For a moment, the kernel knows its old name."""
-        self.transient: tuple[str, ...] = ()
-        """The versions that the next change may thin out; see node/transient_versions.py."""
-        self.transient_since = 0.0
-        self.leaves_changed_in_save: set[int] = set()
-        """The leaves that were committed since `transient_since`, and since the last full hour."""
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Held by whoever changes the inode, or reads its edited content. Take it before the `PathLock`."""
+    content: EditedContent | None = None
+    """The changes that are not committed yet, if there are any."""
+    save: Save = Save.CLOSED
+    has_unfinished_version: bool = False
+    """Whether the last commit was unfinished, so that the node must be told when the file is closed."""
+    opened_mark: int = 0
+    """The pool's moment at which the file was opened for writing, or 0 if that is unknown."""
+    has_unstored_time: bool = False
+    """Whether a folder's modification time is newer here than in the pool; see folder_times.py."""
+    is_interrupted: bool = False
+    """Whether the handles that are open must not write, because earlier writes may be lost; see write_guard.py."""
+    is_setting_acl: bool = False
+    """Whether the next chmod by Samba stands for an ACL; see samba.py."""
+    lost_errno: int = 0
+    """The error with which the uncommitted changes were lost, if they were. The inode is of no use afterwards."""
+    open_count: int = 0
+    writer_count: int = 0
+    """The number of open handles that may write, also through a memory map."""
+    written_ctime_ns: int = 0
+    """The change time that the node gave this mount's last write. Samba needs a commit to change nothing in `stat`."""
+    created_at: float = float("-inf")
+    """The monotonic time at which this mount created the file."""
+    creator_id: int | None = None
+    """The thread that created the file through this mount."""
+    is_listed_by_creator: bool = False
+    """Whether that thread's process has listed the file's folder since the file was created or last synced."""
+    conflict_at: float = float("-inf")
+    """The monotonic time at which the file became a conflict copy. For a moment, the kernel knows its old name."""
+    transient: tuple[str, ...] = ()
+    """The versions that the next change may thin out; see node/transient_versions.py."""
+    transient_since: float = 0.0
+    leaves_changed_in_save: set[int] = field(default_factory=set)
+    """The leaves that were committed since `transient_since`, and since the last full hour."""
 
     @property
     def was_created_here(self) -> bool:
@@ -129,49 +107,36 @@ class Edits:
             raise refusal(self.lost_errno)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Inode:
     """A file, folder, link or special file that the kernel knows by `id`."""
 
-    __slots__ = (
-        "atime_ns",
-        "changed_at",
-        "checked_at",
-        "children",
-        "edits",
-        "entry",
-        "id",
-        "ino",
-        "is_unlinked",
-        "lookup_count",
-        "marked_ns",
-        "parent",
-        "stored_ctime_ns",
-        "time_ms",
-    )
+    id: int
+    ino: int
+    parent: Inode | None
+    entry: MountEntry
+    """The name and attributes, including changes that are not committed yet."""
+    time_ms: int
+    """The time of the snapshot that holds this inode, or else `PRESENT` or `SNAPSHOT_LIST`."""
+    children: dict[str, Inode] | None = None
+    """The current inodes in a folder, by name."""
+    lookup_count: int = 0
+    is_unlinked: bool = False
+    atime_ns: int | None = None
+    """An access time that a program has set on this inode."""
+    marked_ns: int = 0
+    """The latest access time that a program has set on an earlier inode of this file; see access_times.py."""
+    stored_ctime_ns: int = 0
+    """The latest change time from elsewhere. Only this shows that an equal file was renamed to this name."""
+    edits: Edits | None = None
+    changed_at: float = 0.0
+    """The monotonic time of the last change here, to the inode or to an entry in it. Older answers are outdated."""
+    checked_at: float = 0.0
+    """The monotonic time of the last request whose answer confirmed `entry`."""
 
-    def __init__(self, inode_id: int, ino: int, parent: Inode | None, entry: MountEntry, time_ms: int) -> None:
-        self.id = inode_id
-        self.ino = ino
-        self.parent = parent
-        self.entry = entry
-        """The name and attributes, including changes that are not committed yet."""
-        self.time_ms = time_ms
-        """The time of the snapshot that holds this inode, or else `PRESENT` or `SNAPSHOT_LIST`."""
-        self.children: dict[str, Inode] | None = {} if entry.attributes.is_folder else None
-        """The current inodes in a folder, by name."""
-        self.lookup_count = 0
-        self.is_unlinked = False
-        self.atime_ns: int | None = None
-        """An access time that a program has set on this inode."""
-        self.marked_ns = 0
-        """The latest access time that a program has set on an earlier inode of this file; see access_times.py."""
-        self.stored_ctime_ns = 0
-        """The latest change time from elsewhere. Only this shows that an equal file was renamed to this name."""
-        self.edits: Edits | None = None
-        self.changed_at = 0.0
-        """The monotonic time of the last change here, to the inode or to an entry in it. Older answers are outdated."""
-        self.checked_at = 0.0
-        """The monotonic time of the last request whose answer confirmed `entry`."""
+    def __post_init__(self) -> None:
+        if self.entry.attributes.is_folder:
+            self.children = {}
 
     @property
     def is_in_snapshots(self) -> bool:
