@@ -43,8 +43,6 @@ class Answer:
     status: int
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes | Body = b""
-    length: int | None = None
-    """The size of a generated body in bytes, if it is known."""
 
 
 class CutShortError(Exception):
@@ -69,7 +67,7 @@ async def not_modified(answer: Answer) -> Answer:
     return Answer(304, {name: value for name, value in answer.headers.items() if name != "content-length"})
 
 
-async def begin(headers: Mapping[str, str], body: Body, length: int | None = None, status: int = 200) -> Answer:
+async def begin(headers: Mapping[str, str], body: Body, status: int = 200) -> Answer:
     """Return a streaming response after generating its first piece, so that an early error is raised while a status can
     still report it.
     """
@@ -83,7 +81,7 @@ async def begin(headers: Mapping[str, str], body: Body, length: int | None = Non
         finally:
             await body.aclose()
 
-    return Answer(status, headers, chained(), length)
+    return Answer(status, headers, chained())
 
 
 async def send_answer(answer: Answer, receive: Receive, send: Send, *, is_head: bool) -> None:
@@ -128,9 +126,8 @@ async def _disconnected(receive: Receive) -> None:
 
 def _encode(answer: Answer) -> list[tuple[bytes, bytes]]:
     headers = {**_COMMON_HEADERS, **answer.headers}
-    length = len(answer.body) if isinstance(answer.body, bytes) else answer.length
-    if length is not None and answer.status != 304:
-        headers.setdefault("content-length", str(length))
+    if isinstance(answer.body, bytes) and answer.status != 304:
+        headers.setdefault("content-length", str(len(answer.body)))
     return [(name.encode("ascii"), value.encode("ascii", "replace")) for name, value in headers.items()]
 
 

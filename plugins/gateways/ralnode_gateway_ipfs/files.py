@@ -14,6 +14,7 @@ from typing import Final
 
 from ralnode.api.httprange import Span, wanted_spans
 from ralnode.dag.path import Resolved
+from ralnode.internal.entrances.range_response import range_response
 from ralnode_gateway_ipfs.answer import Answer, Body, begin
 from ralnode_gateway_ipfs.blocks import BlockSource
 from ralnode_gateway_ipfs.request import ContentRequest
@@ -55,27 +56,21 @@ async def answer_file(
     """Answer with a file or the requested ranges of it. `name` decides the media type if its extension is known."""
     size = found.node.size_bytes
     headers = {**headers, "accept-ranges": "bytes", "content-type": await _content_type(source, found, name)}
-    spans = wanted_spans(request.headers, size, headers["etag"])
     if request.is_head:
         await source.check_readable(found.cid)
-    if request.is_head and not spans:
         return Answer(200, {**headers, "content-length": str(size)})
-    if not spans:
-        return await begin(headers, source.read(found, Span(0, size)), size)
+    spans = wanted_spans(request.headers, size, headers["etag"])
     if len(spans) > 1:
         return await _multipart(source, found, headers, spans)
-    span = spans[0]
-    headers["content-range"] = span.text(size)
-    return await begin(headers, source.read(found, span), span.stop - span.start, 206)
+    status, span, range_headers = range_response(spans, size)
+    return await begin({**headers, **range_headers}, source.read(found, span), status)
 
 
 def answer_bytes(request: ContentRequest, headers: Mapping[str, str], data: bytes) -> Answer:
     """Answer with data that is in memory: the requested range, or all of it if there is no range or more than one."""
     spans = wanted_spans(request.headers, len(data), headers["etag"])
-    if len(spans) != 1:
-        return Answer(200, headers, data)
-    span = spans[0]
-    return Answer(206, {**headers, "content-range": span.text(len(data))}, data[span.start : span.stop])
+    status, span, range_headers = range_response(spans, len(data))
+    return Answer(status, {**headers, **range_headers}, data[span.start : span.stop])
 
 
 async def _multipart(source: BlockSource, found: Resolved, headers: Mapping[str, str], spans: list[Span]) -> Answer:
@@ -96,7 +91,8 @@ async def _multipart(source: BlockSource, found: Resolved, headers: Mapping[str,
         yield end
 
     length = sum(map(len, heads)) + len(end) + sum(span.stop - span.start for span in spans)
-    return await begin({**headers, "content-type": f"multipart/byteranges; boundary={boundary}"}, parts(), length, 206)
+    about = {"content-type": f"multipart/byteranges; boundary={boundary}", "content-length": str(length)}
+    return await begin({**headers, **about}, parts(), 206)
 
 
 async def _content_type(source: BlockSource, found: Resolved, name: str) -> str:
