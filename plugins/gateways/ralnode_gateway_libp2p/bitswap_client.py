@@ -8,7 +8,7 @@ messages to `Fetcher`, and creates a `BitswapClient` for each pull.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 
 from ralnode.api import BlockKey, UnavailableError
 from ralnode.dag import cid as cids
@@ -30,10 +30,6 @@ class Fetcher:
     def __init__(self) -> None:
         self._peers: dict[Connection, _Peer] = {}
         self._wanted: dict[BlockKey, _WantedBlock] = {}
-
-    @property
-    def peers(self) -> Sequence[_Peer]:
-        return list(self._peers.values())
 
     def add(self, connection: Connection) -> None:
         """Start using a connection, and ask its peer about all wanted blocks. Adding it again has no effect."""

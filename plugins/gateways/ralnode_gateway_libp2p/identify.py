@@ -68,9 +68,9 @@ class Identify:
         return b"".join(
             (
                 put_part(1, self._me.key),
-                *(put_part(2, multiaddr.encode(address._replace(peer=b""))) for address in self._addresses()),
+                *(put_part(2, multiaddr.encode(address)) for address in self._addresses()),
                 *(put_part(3, protocol.encode()) for protocol in self._supported),
-                put_part(4, multiaddr.encode(connection.address._replace(peer=b""))),
+                put_part(4, multiaddr.encode(connection.address)),
                 put_part(5, b"ipfs/0.1.0"),
                 put_part(6, f"ralnode/{__version__}".encode()),
             )

@@ -39,7 +39,7 @@ class Inbox:
         """
         self._pieces: deque[Buffer] = deque()
         self._taken = taken
-        self._waiter: asyncio.Future[None] | None = None
+        self._changed = asyncio.Event()
         self._end: str | None = None
         self.size_bytes = 0
 
@@ -47,13 +47,13 @@ class Inbox:
         """Append received bytes. They are not copied, so the caller must not change them afterwards."""
         self._pieces.append(piece)
         self.size_bytes += len(piece)
-        self._wake()
+        self._changed.set()
 
     def end(self, reason: str) -> None:
         """Mark the end of the input. Buffered bytes can still be read."""
         if self._end is None:
             self._end = reason
-            self._wake()
+            self._changed.set()
 
     @property
     def is_ended(self) -> bool:
@@ -86,15 +86,8 @@ class Inbox:
     async def _more(self) -> None:
         if self._end is not None:
             raise EndedError(self._end)
-        self._waiter = asyncio.get_running_loop().create_future()
-        try:
-            await self._waiter
-        finally:
-            self._waiter = None
-
-    def _wake(self) -> None:
-        if self._waiter is not None and not self._waiter.done():
-            self._waiter.set_result(None)
+        self._changed.clear()
+        await self._changed.wait()
 
 
 async def read_length(channel: Channel, most: int) -> int:

@@ -26,8 +26,6 @@ _CONNECTED: Final = 1
 
 
 class Kind(IntEnum):
-    PUT_VALUE = 0
-    GET_VALUE = 1
     ADD_PROVIDER = 2
     GET_PROVIDERS = 3
     FIND_NODE = 4
@@ -94,5 +92,5 @@ def _peer(fields: Fields) -> Peer:
 
 
 def _encode_peer(peer: Peer) -> bytes:
-    addresses = (put_part(2, multiaddr.encode(address._replace(peer=b""))) for address in peer.addresses)
+    addresses = (put_part(2, multiaddr.encode(address)) for address in peer.addresses)
     return put_part(1, peer.id) + b"".join(addresses) + put_number(3, _CONNECTED)

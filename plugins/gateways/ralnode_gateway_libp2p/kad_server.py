@@ -6,9 +6,10 @@ others. This node names itself as a provider of the pool's blocks. `gateway.py` 
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
+
+from cachetools import FIFOCache
 
 from ralnode.api import NodeApi
 from ralnode.dag import cid as cids
@@ -40,22 +41,14 @@ class Providers:
     """
 
     def __init__(self) -> None:
-        self._of: OrderedDict[bytes, dict[PeerId, _Provider]] = OrderedDict()
-        self._count = 0
-
-    def __len__(self) -> int:
-        return self._count
+        self._of: FIFOCache[bytes, dict[PeerId, _Provider]] = FIFOCache(limits.PROVIDED_MAX, getsizeof=len)
 
     def add(self, key: bytes, peer: Peer, now: float) -> None:
         found = self._of.pop(key, {})
-        self._count -= len(found)
         found.pop(peer.id, None)
         found[peer.id] = _Provider(peer.addresses, now + limits.PROVIDERS_SECONDS_MAX)
         drop_oldest(found, limits.PROVIDERS_PER_KEY_MAX)
         self._of[key] = found
-        self._count += len(found)
-        while self._count > limits.PROVIDED_MAX:
-            self._count -= len(self._of.popitem(last=False)[1])
 
     def of(self, key: bytes, now: float) -> list[Peer]:
         return [Peer(peer, found.addresses) for peer, found in self._of.get(key, {}).items() if found.until > now]

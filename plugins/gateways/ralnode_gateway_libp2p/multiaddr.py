@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from ralnode.dag import varint
 from ralnode.util.ip_addresses import parse_ip
 from ralnode_gateway_libp2p import peerid
 from ralnode_gateway_libp2p.fields import Buffer, WireError, read_number
@@ -59,10 +58,9 @@ def parse(text: str) -> Multiaddr:
 
 @lru_cache(CACHED_MAX)
 def encode(address: Multiaddr) -> bytes:
-    """Return the binary form of an address, whose host must be an IP address."""
+    """Return the binary form of an address, without its peer id. The host must be an IP address."""
     ip = ipaddress.ip_address(address.host.partition("%")[0])
-    head = bytes((_IP4 if ip.version == 4 else _IP6,)) + ip.packed + bytes((_TCP,)) + address.port.to_bytes(2, "big")
-    return head + (varint.encode(_P2P) + varint.encode(len(address.peer)) + address.peer if address.peer else b"")
+    return bytes((_IP4 if ip.version == 4 else _IP6,)) + ip.packed + bytes((_TCP,)) + address.port.to_bytes(2, "big")
 
 
 def decode(data: bytes) -> Multiaddr | None:

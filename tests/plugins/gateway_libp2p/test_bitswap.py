@@ -260,7 +260,7 @@ async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     client = private.client(other, [str(stranger.address)])
     assert await client.block(other) == b"open"
     assert private.host.port == 0
-    await until(lambda: stranger.fetcher.peers, pause_seconds=0.01)
+    await until(lambda: stranger.fetcher._peers, pause_seconds=0.01)
     monkeypatch.setattr(limits, "SEARCH_SECONDS_MAX", 0.5)
     with pytest.raises(UnavailableError):
         await stranger.fetch(key)

@@ -178,10 +178,16 @@ ADDRESSES = st.builds(
 )
 
 
+def with_peer_id(address: Multiaddr) -> bytes:
+    """Return the binary form in which other peers may send an address."""
+    ending = bytes.fromhex("a503") + bytes([len(address.peer)]) + address.peer if address.peer else b""
+    return multiaddr.encode(address) + ending
+
+
 @pytest.mark.slow
 @given(ADDRESSES)
 def test_addresses_survive_both_ways_of_writing(address: Multiaddr) -> None:
-    assert multiaddr.decode(multiaddr.encode(address)) == address
+    assert multiaddr.decode(with_peer_id(address)) == address
     assert multiaddr.parse(str(address)) == address
 
 
@@ -207,7 +213,7 @@ def test_what_cannot_be_dialled_is_no_place(text: str) -> None:
 def test_quic_and_relays_are_left_out() -> None:
     plain = multiaddr.encode(Multiaddr("1.2.3.4", 4001))
     assert multiaddr.decode(plain + bytes.fromhex("dd03")) is None  # ws
-    assert multiaddr.decode(multiaddr.encode(Multiaddr("1.2.3.4", 4001, PEER)) + bytes.fromhex("a202")) is None  # relay
+    assert multiaddr.decode(with_peer_id(Multiaddr("1.2.3.4", 4001, PEER)) + bytes.fromhex("a202")) is None  # relay
     assert multiaddr.decode(bytes.fromhex("0401020304910201bbcd03")) is None  # udp
 
 

@@ -255,7 +255,7 @@ async def test_whoever_we_dial_reads_only_if_it_is_near(lab: Lab, monkeypatch: p
     (key,) = attic.node.put(b"private")
     monkeypatch.setattr(attic, "_may_connect", lambda _host: False)
     await attic.host.dial(far.address)
-    await until(lambda: far.fetcher.peers, pause_seconds=0.01)
+    await until(lambda: far.fetcher._peers, pause_seconds=0.01)
     with pytest.raises(UnavailableError):
         await far.fetch(key)
 

@@ -71,7 +71,7 @@ def test_what_peers_provide_is_bounded_and_forgotten_in_time() -> None:
     providers = Providers()
     for number in range(PROVIDED_MAX + 10):
         providers.add(number.to_bytes(4, "big"), Peer(b"a"), 0.0)
-    assert len(providers) == PROVIDED_MAX
+    assert providers._of.currsize == PROVIDED_MAX
     for number in range(PROVIDERS_PER_KEY_MAX + 5):
         providers.add(b"key", Peer(bytes([number])), float(number))
     assert [peer.id[0] for peer in providers.of(b"key", 10.0)] == list(range(5, PROVIDERS_PER_KEY_MAX + 5))
@@ -183,7 +183,7 @@ async def test_who_was_met_for_one_question_is_nobody_to_fetch_from(lab: Lab) ->
     await multistream.confirm(stream, identify.PUSH)
     with pytest.raises(EndedError):
         await stream.exactly(1)
-    assert not attic.fetcher.peers
+    assert not attic.fetcher._peers
     assert not attic._discovery._known
 
 
