@@ -48,7 +48,7 @@ class Endpoint:
     def _head(self, method: str, path: str, size_bytes: int) -> bytes:
         date = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
         headers = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": UNSIGNED, "x-amz-date": date}
-        claim = Claim(self.access_key, f"{date[:8]}/{REGION}/s3/aws4_request", tuple(headers), "", date, False)
+        claim = Claim(self.access_key, f"{date[:8]}/{REGION}/s3/aws4_request", tuple(headers), "", date)
         signed = Signed(method, f"/{path}".encode(), (), headers)
         signature = Signer(self.secret, claim).sign(canonical_request(signed, claim))
         headers["authorization"] = (

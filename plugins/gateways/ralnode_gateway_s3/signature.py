@@ -44,7 +44,6 @@ class Claim(NamedTuple):
     signed_headers: tuple[str, ...]
     signature: str
     date: str
-    is_presigned: bool
 
 
 class Signer:
@@ -106,9 +105,7 @@ def read_claim(request: Signed, now_seconds: float) -> Claim:
         raise S3Error("AccessDenied", "Requests must be signed with a key that `ralnode key add` gives")
     fields = dict(part.strip().partition("=")[::2] for part in rest.split(","))
     date = request.headers.get("x-amz-date", "")
-    claim = _claim(
-        fields.get("Credential", ""), fields.get("SignedHeaders", ""), fields.get("Signature", ""), date, False
-    )
+    claim = _claim(fields.get("Credential", ""), fields.get("SignedHeaders", ""), fields.get("Signature", ""), date)
     if abs(_seconds(date) - now_seconds) > SKEW_SECONDS_MAX:
         raise S3Error(
             "RequestTimeTooSkewed",
@@ -155,9 +152,7 @@ def _canonical_query(pairs: tuple[tuple[str, str], ...]) -> str:
 
 def _presigned(query: Mapping[str, str], now_seconds: float) -> Claim:
     date, expires = query.get("X-Amz-Date", ""), query.get("X-Amz-Expires", "")
-    claim = _claim(
-        query.get("X-Amz-Credential", ""), query.get("X-Amz-SignedHeaders", ""), query[_IN_QUERY], date, True
-    )
+    claim = _claim(query.get("X-Amz-Credential", ""), query.get("X-Amz-SignedHeaders", ""), query[_IN_QUERY], date)
     if not (expires.isascii() and expires.isdigit() and 0 < int(expires[:9]) <= PRESIGNED_SECONDS_MAX):
         raise S3Error("AuthorizationHeaderMalformed", "X-Amz-Expires must be from 1 to 604800 seconds")
     age = now_seconds - _seconds(date)
@@ -166,12 +161,12 @@ def _presigned(query: Mapping[str, str], now_seconds: float) -> Claim:
     return claim
 
 
-def _claim(credential: str, headers: str, signature: str, date: str, is_presigned: bool) -> Claim:
+def _claim(credential: str, headers: str, signature: str, date: str) -> Claim:
     access_key, _, scope = credential.partition("/")
     parts = scope.split("/")
     if len(parts) != 4 or parts[2:] != ["s3", "aws4_request"] or parts[0] != date[:8] or not signature:
         raise S3Error("AuthorizationHeaderMalformed", "The credential must be KEY/DATE/REGION/s3/aws4_request")
-    return Claim(access_key, scope, tuple(headers.split(";")), signature, date, is_presigned)
+    return Claim(access_key, scope, tuple(headers.split(";")), signature, date)
 
 
 @lru_cache(maxsize=16)

@@ -22,7 +22,7 @@ def head(method: str, target: str, **headers: str) -> bytes:
     given |= {name.replace("_", "-"): value for name, value in headers.items()}
     path, _, query = target.partition("?")
     names = tuple(sorted(given))
-    claim = Claim("all", f"{date[:8]}/any/s3/aws4_request", names, "", date, False)
+    claim = Claim("all", f"{date[:8]}/any/s3/aws4_request", names, "", date)
     asked = Signed(method, path.encode(), tuple((part, "") for part in query.split("&") if part), given)
     signature = Signer("s1", claim).sign(canonical_request(asked, claim))
     given["authorization"] = (

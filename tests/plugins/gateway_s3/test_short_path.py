@@ -35,7 +35,7 @@ def get(target: str, headers: dict[str, str]) -> bytes:
     date = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
     given = {"host": "nas", "x-amz-date": date, "x-amz-content-sha256": UNSIGNED, **headers}
     path, _, query = target.partition("?")
-    claim = Claim("all", f"{date[:8]}/any/s3/aws4_request", tuple(sorted(given)), "", date, False)
+    claim = Claim("all", f"{date[:8]}/any/s3/aws4_request", tuple(sorted(given)), "", date)
     signed = Signed("GET", path.encode(), (tuple(query.split("=")),) if query else (), given)
     signature = Signer("s1", claim).sign(canonical_request(signed, claim))
     given["authorization"] = (

@@ -49,7 +49,7 @@ def signed_for_s3(name, secret, port, method, target, headers, ahead_seconds=0):
     parts = urlsplit(target)
     required = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": UNSIGNED, "x-amz-date": date}
     headers = dict(sorted((headers | required).items()))
-    claim = Claim(name, f"{date[:8]}/ralnode/s3/aws4_request", tuple(headers), "", date, False)
+    claim = Claim(name, f"{date[:8]}/ralnode/s3/aws4_request", tuple(headers), "", date)
     signed = Signed(method, parts.path.encode(), parse_qsl(parts.query, keep_blank_values=True), headers)
     signature = Signer(secret, claim).sign(canonical_request(signed, claim))
     proof = f"Credential={name}/{claim.scope}, SignedHeaders={';'.join(headers)}, Signature={signature}"

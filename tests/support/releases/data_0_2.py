@@ -68,7 +68,7 @@ def ask_s3(machine, key, secret, method, target, body=b"", headers=None):
     date, parts = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), urlsplit(target)
     sent = {"host": f"127.0.0.1:{machine.s3_port}", "x-amz-content-sha256": UNSIGNED, "x-amz-date": date}
     sent = dict(sorted((sent | (headers or {})).items()))
-    claim = Claim(key, f"{date[:8]}/ralnode/s3/aws4_request", tuple(sent), "", date, False)
+    claim = Claim(key, f"{date[:8]}/ralnode/s3/aws4_request", tuple(sent), "", date)
     signed = Signed(method, parts.path.encode(), parse_qsl(parts.query, keep_blank_values=True), sent)
     signature = Signer(secret, claim).sign(canonical_request(signed, claim))
     proof = f"AWS4-HMAC-SHA256 Credential={key}/{claim.scope}, SignedHeaders={';'.join(sent)}, Signature={signature}"
