@@ -7,10 +7,9 @@ count of moves reset. After a crash in between, the pass is repeated.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 from ralnode.files.ingest.file_index import IndexEntry, Presence
 from ralnode.internal.extension import NodeAccess
@@ -20,10 +19,8 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.renames.bookmarks import bookmark_after, read_bookmark, write_bookmark
 from ralnode.namespace.renames.heard_moves import mark_now
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode_watch.publisher import Publisher
+from ralnode_watch.publisher import Publisher, index_pages
 from ralnode_watch.target import Target, read_target
-
-_PAGE_ENTRIES: Final = 2048
 
 
 async def add_bookmark(
@@ -77,16 +74,14 @@ async def _save_top_names(publisher: Publisher, top_names: Mapping[str, str]) ->
         if name != saved.top_names[top]:
             log_move(node, folder.path / top, name)
     saved.top_names = dict(top_names)
-    await publisher.disk.run(partial(node.file_index.update, folder.index_key, state=asdict(saved)))
+    await publisher.save_state()
 
 
 async def _renew_versions(publisher: Publisher, presence: Presence) -> None:
-    index, key, run = publisher.node.file_index, publisher.folder.index_key, publisher.disk.run
-    after = b""
-    while page := await run(partial(index.page, key, after, _PAGE_ENTRIES, presence)):
-        after = page[-1].path
+    index, key = publisher.node.file_index, publisher.folder.index_key
+    async for page in index_pages(index, key, publisher.disk, presence):
         if renewed := await publisher.node.namespace.read(partial(_with_new_versions, publisher, page)):
-            await run(partial(index.update, key, renewed))
+            await publisher.disk.run(partial(index.update, key, renewed))
 
 
 def _with_new_versions(publisher: Publisher, entries: Sequence[IndexEntry], names: ReadTransaction) -> set[IndexEntry]:

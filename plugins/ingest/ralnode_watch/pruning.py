@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import asdict
 from functools import partial
 from typing import Final
 
@@ -77,7 +76,7 @@ class IndexPruner:
         for top in unused:
             del saved.top_names[top]
         if unused:
-            await run(partial(index.update, key, state=asdict(saved)))
+            await self._publisher.save_state()
 
     def _are_names_reliable(self) -> bool:
         """Tell whether a file that this node's names lack has really left the pool."""

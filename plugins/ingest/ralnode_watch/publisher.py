@@ -7,7 +7,7 @@ content.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
@@ -70,6 +70,10 @@ class Publisher:
 
     def target_in(self, names: ReadTransaction) -> Target:
         return read_target(names.table, self.folder, self.saved.top_names)
+
+    async def save_state(self) -> None:
+        """Write `saved` to the file index."""
+        await self.disk.run(partial(self.node.file_index.update, self.folder.index_key, state=asdict(self.saved)))
 
     async def publish(self, batch: Sequence[Candidate]) -> list[LeftOut]:
         """Publish a batch, and return the entries that have failed, with the reasons."""
@@ -300,6 +304,16 @@ class Publisher:
                 "warning",
                 f"{found[0].pool_path} in {self.folder.path} is stored as a link, without what it leads to{more}",
             )
+
+
+async def index_pages(
+    index: FileIndex, key: str, disk: Workers, presence: Presence = Presence.HERE, page_entries: int = 2048
+) -> AsyncIterator[list[IndexEntry]]:
+    """Yield a folder's index entries in pages. The caller may change or drop the entries of a page."""
+    after = b""
+    while page := await disk.run(partial(index.page, key, after, page_entries, presence)):
+        after = page[-1].path
+        yield page
 
 
 def live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]:

@@ -22,7 +22,7 @@ from ralnode.namespace.model.rows import folders_above
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_watch.comparison import Clue, Comparison, digest_of_row
 from ralnode_watch.model import accepted_key
-from ralnode_watch.publisher import Publisher
+from ralnode_watch.publisher import Publisher, index_pages
 from ralnode_watch.scanner import is_within_any
 
 _PAGE_ENTRIES: Final = 2048
@@ -146,18 +146,13 @@ class RemovalDetector:
         publisher, index = self._publisher, self._publisher.node.file_index
         comparison = Comparison(publisher.target_in)
         absent: list[IndexEntry] = []
-        after = b""
         self._dependents = {}
-        while page := await publisher.disk.run(partial(index.page, publisher.folder.index_key, after, _PAGE_ENTRIES)):
+        async for page in index_pages(index, publisher.folder.index_key, publisher.disk):
             absent += await self._find_absent(comparison, page)
-            after = page[-1].path
         digests = {each.path: each.digest for each in absent if each.kind != DIRECTORY}
-        key = accepted_key(publisher.folder)
         accepted: set[bytes] = set()
-        after = b""
-        while page := await publisher.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+        async for page in index_pages(index, accepted_key(publisher.folder), publisher.disk):
             accepted |= await self._review_acceptances(page, digests)
-            after = page[-1].path
         self._absent = set(digests)
         self._accepted = accepted
         self._directories = {each.path for each in absent if each.kind == DIRECTORY}

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -27,7 +27,7 @@ from ralnode.internal.extension import NodeAccess
 from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.localfs.model import FILE
 from ralnode_watch.model import DISPLACED, LeftOut, Reason
-from ralnode_watch.publisher import live_paths
+from ralnode_watch.publisher import index_pages, live_paths
 
 _PAGE_ENTRIES: Final = 4096
 
@@ -49,9 +49,8 @@ class ReplicationChecker:
         index, so that they are not checked again.
         """
         index, key = self.node.file_index, self.folder.index_key
-        after, lost = b"", list[LeftOut]()
-        while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES, Presence.GONE_UNCONFIRMED)):
-            after = page[-1].path
+        lost: list[LeftOut] = []
+        async for page in self._pages(Presence.GONE_UNCONFIRMED):
             stale = {root for root in self._with_blocks(page, LINKED) if await self._drop_references(root)}
             self._dropped.update(stale)
             paths = await self._incomplete(stale | self._with_blocks(page, ABSENT))
@@ -66,23 +65,23 @@ class ReplicationChecker:
         engine = self.node.engine
         if not self._dropped and engine.is_listed() and not engine.table.count(ABSENT):
             return []
-        index, key, after, found = self.node.file_index, self.folder.index_key, b"", list[bytes]()
-        while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+        found: list[bytes] = []
+        async for page in self._pages(Presence.HERE):
             suspects = self._with_blocks(page, ABSENT) | self._dropped.intersection(each.digest for each in page)
-            after, roots = page[-1].path, await self._incomplete(suspects)
+            roots = await self._incomplete(suspects)
             if stale := [each.marked_for_rereading() for each in page if each.digest in roots]:
-                await self.disk.run(partial(index.update, key, stale))
+                await self.disk.run(partial(self.node.file_index.update, self.folder.index_key, stale))
                 found += [each.path for each in stale]
         self._dropped.clear()
         return found
 
     async def count_uncopied(self) -> int:
         """Count the files that the pool can read only in this folder."""
-        index, key, after, count = self.node.file_index, self.folder.index_key, b"", 0
-        while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+        count = 0
+        async for page in self._pages(Presence.HERE):
             # References are dropped while the folder is away, and made again only a while after it is back.
             suspects = self._with_blocks(page, LINKED) | self._with_blocks(page, ABSENT)
-            after, roots = page[-1].path, await self._incomplete(suspects)
+            roots = await self._incomplete(suspects)
             count += sum(each.digest in roots for each in page)
         return count
 
@@ -94,16 +93,17 @@ class ReplicationChecker:
         Only peers that have merged `version_vector` count. A file that has just left the disk is included, unless it is
         among the `reported_paths` of files that were never copied.
         """
-        index, key, count = self.node.file_index, self.folder.index_key, 0
+        count = 0
         for presence in (Presence.HERE, Presence.GONE_UNCONFIRMED):
-            after = b""
-            while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES, presence)):
-                after = page[-1].path
+            async for page in self._pages(presence):
                 files = [each for each in page if each.kind == FILE]
                 roots = [each.digest for each in files if each.path.partition(DISPLACED)[0] not in reported_paths]
                 short = await self._short_of_copies(set(roots), copies_max, version_vector)
                 count += sum(root in short for root in roots)
         return count
+
+    def _pages(self, presence: Presence) -> AsyncIterator[list[IndexEntry]]:
+        return index_pages(self.node.file_index, self.folder.index_key, self.disk, presence, _PAGE_ENTRIES)
 
     async def _short_of_copies(
         self, roots: set[Root], copies_max: int, version_vector: Mapping[bytes, int]

@@ -7,7 +7,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -167,7 +167,7 @@ class WatchSession:
         await self._mark_gone(gone)
         if TOP in gone:  # a folder that is made in its place is no empty mount point
             self._saved.identity = []
-            await self._save()
+            await self._publisher.save_state()
 
     async def find_removed(self) -> bool:
         """Bring `removed` up to date. Return False if it is too early to know these files."""
@@ -226,7 +226,7 @@ class WatchSession:
         is_another_disk = self._saved.identity != self.disk.identity and bool(found.candidates)
         if is_another_disk or mounts_before != self._saved.mounts:
             self._saved.identity = self.disk.identity
-            await self._save()
+            await self._publisher.save_state()
         self._count()
 
     async def _queue_doubted(self) -> None:
@@ -267,7 +267,7 @@ class WatchSession:
         if self._saved.is_adopting and not self._counted.waiting_count and Reason.REFUSED not in self._counted.left_out:
             self._saved.is_adopting = False
             self._publisher.untouched.names.clear()
-            await self._save()
+            await self._publisher.save_state()
         await self._compare_with_pool(now)
         await self._check_replicas(now)
         await self._pruner.prune_if_due(now)
@@ -304,9 +304,6 @@ class WatchSession:
             await self._run(partial(self._index.mark_gone, self._folder.index_key, paths))
             self.removals.note_gone(paths)
             self._schedule.note_files_gone(self._clock.seconds())
-
-    async def _save(self) -> None:
-        await self._run(partial(self._index.update, self._folder.index_key, state=asdict(self._saved)))
 
     def _count(self) -> None:
         """Recompute `removed`, `deleted` and the counts of `state`."""
