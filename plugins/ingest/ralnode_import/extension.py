@@ -26,7 +26,7 @@ from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode.protocol.frames import MEDIA_TYPE, Frame, Tag, TransferEntry
 from ralnode_import.car_export import car_of
 from ralnode_import.car_import import CarImport
-from ralnode_import.pull import Puller
+from ralnode_import.pull.puller import Puller
 
 
 @dataclass(frozen=True, slots=True)

@@ -190,7 +190,7 @@ async def test_a_folder_with_files_that_have_no_blocks_stays_as_it_came(attic: N
 @pytest.mark.needs_plugin("import")
 async def test_dates_and_permissions_that_kubo_keeps_come_along(attic: Node) -> None:
     """`ipfs add --preserve-mtime --preserve-mode`."""
-    from ralnode_import.pull import Puller  # noqa: PLC0415 - the plugin may be absent
+    from ralnode_import.pull.puller import Puller  # noqa: PLC0415 - the plugin may be absent
 
     script = pb.encode([], unixfs.encode_leaf(b"hello") + b"\x38\xed\x03\x42\x02\x08\x07")
     run_me = MemoryDag(cid.make(cid.DAG_PB, script), {cid.make(cid.DAG_PB, script): script}, b"hello")

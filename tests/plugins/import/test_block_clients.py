@@ -12,7 +12,7 @@ from ralnode.api import RefusedError, UnavailableError, UsageError
 from ralnode.dag import cid as cids
 from ralnode.dag.profile import choose
 from ralnode.files.ingest import AddOptions
-from ralnode_import.pull import Puller
+from ralnode_import.pull.puller import Puller
 
 
 @pytest.mark.slow

@@ -16,7 +16,8 @@ from ralnode.api import NotFoundError, UsageError
 from ralnode.control.commands.registry import run
 from ralnode.dag import cid as cids
 from ralnode.node.node import Node
-from ralnode_import.pull import Puller, puller
+from ralnode_import.pull import puller
+from ralnode_import.pull.puller import Puller
 from ralnode_service_lists import follower
 from ralnode_service_lists.listfile import Listed, encode
 from ralnode_service_lists.model import ListStatus

@@ -4,7 +4,3 @@ interrupted pull can resume.
 puller.py chooses a block client: that of a gateway plugin for IPFS nodes, or gateway.py for HTTP, whose blocking work
 is in internal/http_client.py. pull.py walks the DAG with either client, and carstream.py filters the CAR streams that it receives.
 """
-
-from ralnode_import.pull.puller import Puller
-
-__all__ = ["Puller"]
