@@ -146,7 +146,8 @@ class TransportContract(TransportLiesContract):
     async def test_blocks_that_the_peer_does_not_hold_are_left_out(self, us: Node, them: Node) -> None:
         root = await them.service.add(content("holes", 300_000))
         keys = them.service.sources[root].leaves
-        await them.service.storage.delete(keys[1::2])
+        for key in keys[1::2]:
+            del them.service.stored[key]
         found = await collect(us.transport.fetch_blocks(them.peer, them.service.leaves(root)))
         assert {block.key for block in found} == set(keys[::2])
         assert await collect(us.transport.fetch_blocks(them.peer, cid.short_keys([make_block(1).key]))) == []
@@ -161,7 +162,7 @@ class TransportContract(TransportLiesContract):
     async def test_all_blocks_with_an_asked_key_may_come(self, us: Node, them: Node) -> None:
         """Send two blocks with one digest, as when an interior node's bytes are also a file's content."""
         root = await them.service.add(content("alike", 100_000))
-        node = Block(root, (await them.service.storage.get(root)) or b"")
+        node = Block(root, them.service.stored[root])
         alike = Block(cid.make(cid.RAW, node.data), node.data)
         them.service.tamper = lambda batch: [*batch, alike]
         assert await collect(us.transport.fetch_blocks(them.peer, cid.short_keys([root]))) == [node, alike]
@@ -192,9 +193,8 @@ class TransportContract(TransportLiesContract):
     @pytest.mark.parametrize("size_bytes", [0, 1, limits.BLOCK_BYTES_MAX])
     async def test_one_block_is_fetched_or_is_not_there(self, us: Node, them: Node, size_bytes: int) -> None:
         block = make_block(7, size_bytes)
-        await them.service.storage.open(lambda keys: None)
         assert await us.transport.fetch_block(them.peer, block.key) is None
-        await them.service.storage.put([block])
+        them.service.stored[block.key] = block.data
         assert await us.transport.fetch_block(them.peer, block.key) == block.data
 
     async def test_traffic_is_counted_for_each_peer(self, us: Node, them: Node, third: Node) -> None:

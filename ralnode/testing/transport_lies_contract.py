@@ -76,7 +76,7 @@ class TransportLiesContract(TransportUnderTest):
     async def test_a_leaf_is_no_interior_node(self, us: Node, them: Node) -> None:
         root = await them.service.add(content("lies", _LEAF_COUNT * 16 * 1024))
         key = them.service.sources[root].leaves[0]
-        leaf = Block(key, (await them.service.storage.get(key)) or b"")
+        leaf = Block(key, them.service.stored[key])
         them.service.tamper = _from_batch(1, lambda _: [leaf])
         _, error = await self._fetch(us, them, interior=True)
         assert isinstance(error, BadBlockError)

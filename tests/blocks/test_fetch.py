@@ -60,7 +60,8 @@ async def test_what_is_reported_stored_is_exactly_what_is_held(bench: Any, sourc
 
 
 async def test_blocks_the_holder_does_not_have_are_left_out_without_an_error(bench: Any, source: Source) -> None:
-    await bench.holder.storage.delete((await bench.dag.leaf_keys(source)).keys[5:7])
+    for key in (await bench.dag.leaf_keys(source)).keys[5:7]:
+        del bench.holder.stored[key]
     assert await fetch(bench, source) == (38, FetchEnded(7))
 
 

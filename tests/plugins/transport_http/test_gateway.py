@@ -175,7 +175,7 @@ class TestGateway(TransportUnderTest):
     async def test_a_car_with_a_hole_is_cut_off_so_that_the_reader_notices(
         self, client: Client, them: Node, root: bytes
     ) -> None:
-        await them.service.storage.delete([them.service.sources[root].leaves[9]])
+        del them.service.stored[them.service.sources[root].leaves[9]]
         answer = await client.ask(f"/ipfs/{cids.to_text(root)}?format=car")
         assert answer.status == 200
         assert not answer.is_whole

@@ -140,7 +140,10 @@ class Bench:
     async def source(self, data: bytes, *, with_interior: bool = True) -> Source:
         """A source that the holder has whole, and this node only the interior nodes of."""
         root = await self.holder.add(data)
-        source = await describe(self.holder.storage, root)
+        whole = MemoryStorage(GIB)
+        await whole.open(lambda keys: None)
+        await whole.put([Block(key, block) for key, block in self.holder.stored.items()])
+        source = await describe(whole, root)
         if with_interior:
             async for batch in self.holder.interior(root):
                 await self.storage.put(batch)
