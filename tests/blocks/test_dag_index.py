@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from names.described import describe
 from samples.folder_dags import build_tree
+from stand_ins.memory_storage import MemoryStorage
 from waits import until
 
 from ralnode.api import Block, FileSlice, NotFoundError, Source
@@ -26,7 +27,6 @@ from ralnode.dag.profile import V0_2015, V1_2025, Profile
 from ralnode.dag.walk import enumerate_dag, run
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY, LINKED
 from ralnode.testing.content import Blocks, build_file, content
-from ralnode.testing.memory_storage import MemoryStorage
 
 TINY = Profile("tiny", chunk_bytes=16, max_links=4, hamt_fanout=16, hamt_threshold_bytes=300)
 TINY_V0 = Profile(

@@ -10,6 +10,7 @@ import pytest
 from names.described import describe
 from names.named_files import Machine
 from samples.folder_dags import build_tree
+from stand_ins.memory_storage import MemoryStorage
 from waits import LIMIT_SECONDS
 
 from ralnode.api import (
@@ -44,7 +45,6 @@ from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.content import build_file, content
-from ralnode.testing.memory_storage import MemoryStorage
 
 ME, ANN, BOB = b"m" * 32, b"a" * 32, b"b" * 32
 SMALL = Profile("small", chunk_bytes=1024, max_links=4)

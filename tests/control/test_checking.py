@@ -7,11 +7,11 @@ import random
 from collections.abc import AsyncIterator
 
 import pytest
+from stand_ins.memory_storage import VERIFY_BATCH_BLOCKS, MemoryStorage
 
 from ralnode.api import Block, RefusedError, Storage, StorageError, VerifyProgress
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.dag import cid
-from ralnode.testing.memory_storage import VERIFY_BATCH_BLOCKS, MemoryStorage
 
 DAY_MS = 24 * 3600 * 1000
 COUNT = 4 * VERIFY_BATCH_BLOCKS

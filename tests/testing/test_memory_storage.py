@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from stand_ins.memory_storage import Faults, MemoryStorage, Stamp
 
 from ralnode.api import Block, BlockKey, FileSlice, Held, Storage, StorageError, StorageFullError
-from ralnode.testing.memory_storage import Faults, MemoryStorage, Stamp
 from ralnode.testing.storage_contract import StorageContract
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks
 

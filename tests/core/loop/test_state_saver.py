@@ -4,13 +4,13 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from stand_ins.memory_storage import MemoryStorage
 from waits import until
 
 from ralnode.api import StorageError, StorageFullError
 from ralnode.api.limits import MIB
 from ralnode.core.loop.state_saver import StateSaver
 from ralnode.engine.events import SaveState
-from ralnode.testing.memory_storage import MemoryStorage
 
 
 class SlowStorage(MemoryStorage):

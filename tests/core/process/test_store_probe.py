@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from stand_ins.memory_storage import MemoryStorage
+
 from ralnode.core.process.sd_notify import DOCUMENT, KEY, StoreProbe
-from ralnode.testing.memory_storage import MemoryStorage
 
 
 async def test_the_probe_changes_nothing() -> None:

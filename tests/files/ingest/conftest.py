@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 import pytest
 from names.described import leaves_of
 from stand_ins.lone_writes import lone_writes
+from stand_ins.memory_storage import MemoryStorage
 
 from ralnode.api import Held
 from ralnode.api.limits import GIB
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.files.ingest import Added, Progress
 from ralnode.files.ingest.ingest import Ingest
-from ralnode.testing.memory_storage import MemoryStorage
 
 
 @dataclass

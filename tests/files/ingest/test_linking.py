@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from names.described import leaves_of, root_of
 from samples.folder_dags import build_tree
+from stand_ins.memory_storage import MemoryStorage
 
 from ralnode.api import Held, LocalError, UsageError
 from ralnode.api.limits import MIB
@@ -20,7 +21,6 @@ from ralnode.files.ingest.resume import Checkpoints
 from ralnode.localfs.hashing import Hasher, Part, Span
 from ralnode.localfs.model import PassedFile
 from ralnode.testing.content import build_file, content
-from ralnode.testing.memory_storage import MemoryStorage
 
 LINK = AddOptions(link=True)
 

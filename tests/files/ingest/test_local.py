@@ -11,6 +11,7 @@ import pytest
 from harness.privileges import as_plain_user
 from names.described import leaves_of, root_of
 from samples.folder_dags import Tree, build_tree
+from stand_ins.memory_storage import MemoryStorage
 from waits import until, watching
 
 from ralnode.api import Held, LocalError, NotFoundError, StorageFullError, UsageError
@@ -20,7 +21,6 @@ from ralnode.dag.walk import enumerate_dag, run
 from ralnode.files.ingest import AddOptions, UploadEntry
 from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.testing.content import Blocks, build_file, content, key_stream
-from ralnode.testing.memory_storage import MemoryStorage
 
 TINY = Profile("tiny", chunk_bytes=10_000, max_links=5, hamt_fanout=16, hamt_threshold_bytes=300)
 PROFILES = [V1_2025, V0_2015, POC_TOOL, TINY]

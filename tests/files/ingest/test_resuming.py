@@ -10,6 +10,7 @@ import cbor2
 import pytest
 from names.described import root_of
 from samples.folder_dags import build_tree
+from stand_ins.memory_storage import MemoryStorage
 
 from ralnode.api import Block, Held, StorageError, UsageError
 from ralnode.api.limits import MIB
@@ -22,7 +23,6 @@ from ralnode.files.ingest.resume import Checkpoints, forget_stale_checkpoints
 from ralnode.localfs import dag_assembly
 from ralnode.localfs.model import FILE, Item, Stamp
 from ralnode.testing.content import build_file, content, key_stream
-from ralnode.testing.memory_storage import MemoryStorage
 
 BIG = 90 * MIB
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from stand_ins.memory_storage import MemoryStorage
 
 from ralnode.api import Facts, Instant, Keys
 from ralnode.dag import cid as cids
@@ -18,7 +19,6 @@ from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.testing.memory_storage import MemoryStorage
 
 NOW_MS = 1_800_000_000_000
 

@@ -5,6 +5,7 @@ from math import inf
 
 import pytest
 from stand_ins.lone_writes import lone_writes
+from stand_ins.memory_storage import MemoryStorage
 
 from ralnode.api import RefusedError
 from ralnode.api.limits import GIB
@@ -13,7 +14,6 @@ from ralnode.files.write.destination import Destination
 from ralnode.files.write.draft_transaction import DraftTransaction
 from ralnode.files.write.file_dags import hash_small_file
 from ralnode.files.write.transaction import WriteOptions, WriteTransaction
-from ralnode.testing.memory_storage import MemoryStorage
 
 FILM = Destination("film")
 MAKERS = {

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+from stand_ins.memory_storage import MemoryStorage
 
 from ralnode.api import (
     Address,
@@ -25,7 +26,6 @@ from ralnode.api import (
     UnavailableError,
     hookimpl,
 )
-from ralnode.testing.memory_storage import MemoryStorage
 
 ERRORS = {"storage": StorageError, "local": LocalError, "config": ConfigError, "odd": ZeroDivisionError}
 

@@ -49,6 +49,7 @@ class Lab:
             "RALNODE_PLUGINS": "t_fakes",
             "RALNODE_PLUGINS_DIR": str(self.plugins),
             "NOTIFY_SOCKET": str(self.path / "notify"),
+            "PYTHONPATH": str(Path(__file__).parents[2] / "support"),  # the plugin imports a stand-in
             **environ,
         }
         # Who runs the tests under nohup must not hand that on.

@@ -11,6 +11,7 @@ from typing import cast
 
 import pytest
 from pools.home_nodes import Home
+from stand_ins.memory_storage import MemoryStorage
 from waits import LIMIT_SECONDS, until
 
 from ralnode.api import (
@@ -28,7 +29,6 @@ from ralnode.control.commands.registry import run
 from ralnode.engine.events import Ticked
 from ralnode.node.metrics.table import SPECS
 from ralnode.node.node import Node
-from ralnode.testing.memory_storage import MemoryStorage
 
 FAKES = Path(__file__).with_name("ralnode_t_fakes.py")
 ROLES = ("storage", "transport", "gossip", "planner", "discovery", "gateway", "ui")

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from stand_ins.memory_storage import MemoryStorage
 
 from ralnode.api import (
     Block,
@@ -32,7 +33,6 @@ from ralnode.engine import events as ev
 from ralnode.node.metrics import cluster, process
 from ralnode.node.metrics.meters import SECONDS, Histogram, Meters, Tally
 from ralnode.node.metrics.table import NODES_MAX, SPECS, sample
-from ralnode.testing.memory_storage import MemoryStorage
 
 KEYS = np.array([1, 2, 3], np.uint64)
 

@@ -16,6 +16,7 @@ import pytest
 from command_line.cli_process import cli, new_node, node, program  # noqa: F401
 from samples.memory_dags import MemoryClient, MemoryDag, depth_first, file_of, folder_of
 from stand_ins.lone_writes import lone_writes
+from stand_ins.memory_storage import MemoryStorage
 
 from ralnode.api import BlockClient
 from ralnode.api.httpaddress import GatewayAddress
@@ -23,7 +24,6 @@ from ralnode.blocks.dag_index import DagIndex
 from ralnode.dag import cid as cids
 from ralnode.files.ingest import AddOptions, Progress
 from ralnode.internal.http_client import BlockingClient
-from ralnode.testing.memory_storage import MemoryStorage
 from ralnode_import.pull.gateway import GatewayClient
 from ralnode_import.pull.pull import Pull
 

@@ -33,7 +33,7 @@ from ralnode.core.loop.inbox import Inbox
 from ralnode.core.loop.tasks import Tasks
 from ralnode.engine.events import Event
 from ralnode.testing.memory_peer import MemoryPeer
-from ralnode.testing.memory_storage import MemoryStorage
+from stand_ins.memory_storage import MemoryStorage
 
 HOLDER = bytes(31) + b"\x01"
 
