@@ -11,9 +11,10 @@ sys.path.append(str(Path(__file__).parents[1] / "support"))
 from pairs import Figure, options, report, sized
 from simulator.simulation import Cluster, NodeSpec
 from simulator.world import Parts
+from stand_ins.null_cipher import NullCipher
 
 from ralnode.api.limits import MIB
-from ralnode_gossip_swim import NullCipher, Swim, SwimOptions
+from ralnode_gossip_swim import Swim, SwimOptions
 from ralnode_planner_rendezvous import RendezvousPlanner
 
 CAPACITIES_MIB = (400, 400, 800, 800, 1600, 3200)

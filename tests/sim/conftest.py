@@ -5,9 +5,10 @@ from typing import Any
 
 import pytest
 from simulator.world import Parts
+from stand_ins.null_cipher import NullCipher
 
 from ralnode.api import Context, Planner, Provider
-from ralnode_gossip_swim import NullCipher, Swim, SwimOptions
+from ralnode_gossip_swim import Swim, SwimOptions
 from ralnode_planner_random import provide_planner as provide_random
 from ralnode_planner_rendezvous import provide_planner as provide_rendezvous
 

@@ -6,9 +6,9 @@ ralnode/docs/format.md describes the packets.
 from ralnode.api import Gossip, Provider, hookimpl
 from ralnode_gossip_swim.machine import Swim
 from ralnode_gossip_swim.options import SwimOptions
-from ralnode_gossip_swim.sealer import AesGcm, Cipher, CipherMaker, NullCipher
+from ralnode_gossip_swim.sealer import AesGcm, Cipher, CipherMaker
 
-__all__ = ["AesGcm", "Cipher", "CipherMaker", "NullCipher", "Swim", "SwimOptions", "provide_gossip"]
+__all__ = ["AesGcm", "Cipher", "CipherMaker", "Swim", "SwimOptions", "provide_gossip"]
 
 
 @hookimpl

@@ -64,22 +64,6 @@ class AesGcm:
             return None
 
 
-class NullCipher:
-    """A stand-in for simulations of a thousand nodes. It keeps the packet sizes, but neither encrypts nor
-    authenticates.
-    """
-
-    __slots__ = ()
-
-    def __init__(self, identity: Identity, sender: NodeId, boot: int) -> None: ...
-
-    def seal(self, nonce: bytes, body: bytes, bound: bytes) -> bytes:
-        return body + bytes(_TAG_BYTES)
-
-    def open(self, nonce: bytes, sealed: bytes, bound: bytes) -> bytes | None:
-        return sealed[:-_TAG_BYTES]
-
-
 class Opened(NamedTuple):
     sender: NodeId
     boot: int

@@ -7,11 +7,12 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 
 import pytest
+from stand_ins.null_cipher import NullCipher
 
 from ralnode.api import Address, Context, Gossip, Member, SendDatagram
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.gossip_lab import GossipLab, LabNode
-from ralnode_gossip_swim import AesGcm, NullCipher, Swim, SwimOptions, packets
+from ralnode_gossip_swim import AesGcm, Swim, SwimOptions, packets
 from ralnode_gossip_swim.records import RecordSigner, Signed
 from ralnode_gossip_swim.sealer import Sealer
 

@@ -7,10 +7,11 @@ from collections import Counter
 from math import inf
 
 import pytest
+from stand_ins.null_cipher import NullCipher
 
 from ralnode.api import Address, ConfigError, Liveness, Member
 from ralnode.testing.fake_identity import FakeIdentity
-from ralnode_gossip_swim import NullCipher, SwimOptions, packets
+from ralnode_gossip_swim import SwimOptions, packets
 from ralnode_gossip_swim.local_member import LocalHealth
 from ralnode_gossip_swim.packet_builder import PacketBuilder, RumourQueue
 from ralnode_gossip_swim.packets import Kind, read_packet, with_rumours

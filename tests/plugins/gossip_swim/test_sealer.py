@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
+from stand_ins.null_cipher import NullCipher
 
 from ralnode.api.limits import DATAGRAM_BYTES_MAX
 from ralnode.testing.fake_identity import FakeIdentity
-from ralnode_gossip_swim import AesGcm, NullCipher, SwimOptions
+from ralnode_gossip_swim import AesGcm, SwimOptions
 from ralnode_gossip_swim.sealer import BODY_BYTES_MAX, Sealer
 
 ALICE, BOB = FakeIdentity("alice").id, FakeIdentity("bob").id
