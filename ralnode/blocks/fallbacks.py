@@ -17,6 +17,7 @@ from ralnode.namespace.model.rows import Row
 from ralnode.namespace.query import by_content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
+from ralnode.util.wall_clock import format_instant
 
 
 class FallbackVersions:
@@ -65,8 +66,7 @@ class FallbackVersions:
 
 def reference_of(row: Row) -> str:
     """Return the PATH@TIME under which a version can be read."""
-    born = datetime.fromtimestamp(row.born / 1000, UTC)
-    return f"{row.path}@{born.isoformat(timespec='milliseconds').replace('+00:00', 'Z')}"
+    return f"{row.path}@{format_instant(row.born)}"
 
 
 def _earlier_versions(txn: ReadTransaction, path: str, root: Root) -> list[Row]:

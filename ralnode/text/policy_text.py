@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from ralnode.api.errors import UsageError
 from ralnode.api.policy import RANGES, PolicyChange
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
+from ralnode.util.phrases import counted
 from ralnode.util.quantities import AmbiguousError, format_size, parse_duration, parse_size
 from ralnode.util.typed_text import tidy
 
@@ -106,8 +107,7 @@ def format_quota_use(use: QuotaUse) -> str:
 
 def format_loss(preview: PolicyPreview) -> str:
     """Describe the trash that a change of settings would destroy."""
-    count = preview.version_count
-    what = "1 removed file or old version" if count == 1 else f"{count:,} removed files and old versions"
+    what = counted(preview.version_count, "removed file or old version", "removed files and old versions")
     return f"{what} ({format_size(preview.size_bytes)})"
 
 

@@ -46,14 +46,14 @@ class UsageWatch:
             if not is_busy and not has_failed(self._storage.usage()):
                 await self._when_idle()
 
-    async def watch_faults(self, log_event: Callable[[str, str], None], every_seconds: float = FAULT_SECONDS) -> None:
+    async def watch_faults(self, log_event: Callable[[str, str], None]) -> None:
         """Report to the engine and the log when the disk fails, fills up or recovers, until cancelled.
 
         Unlike `run`, this never touches the disk, so it goes on while the disk hangs.
         """
         reported = ("", "", "")
         while True:
-            await next_tick(every_seconds)
+            await next_tick(FAULT_SECONDS)
             usage = self._storage.usage()
             reasons = (usage.unreadable_reason, usage.read_only_reason, usage.full_reason)
             if reasons != reported:

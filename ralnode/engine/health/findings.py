@@ -12,7 +12,7 @@ from ralnode.api.status import PoolFinding
 from ralnode.engine.health.headline import HeadlineInputs, describe_drained
 from ralnode.engine.health.replica_reports import ReplicaSummary
 from ralnode.status.repair_outlook import DRAINED, OFFLINE
-from ralnode.util.phrases import listed
+from ralnode.util.phrases import counted, listed
 
 _PLANNER_AT_FAULT: Final = "planner at fault"
 _PLANNERS_DIFFER: Final = "planners differ"
@@ -38,7 +38,7 @@ def find_absences(inputs: HeadlineInputs, health: Health, headline: Sequence[str
 
 def _unreadable(inputs: HeadlineInputs) -> PoolFinding:
     damage, count = inputs.damage, inputs.unreadable_count
-    files = "1 file" if count == 1 else f"{count:,} files"
+    files = counted(count, "file")
     found = f"{files} cannot be opened" if inputs.is_count_exact else f"At least {files} cannot be opened"
     remedy = "See `ralnode ls --damaged`."
     if not damage.machines:

@@ -14,7 +14,7 @@ from ralnode.api.status import PoolFinding
 from ralnode.engine.health.unreadable_contents import Damage
 from ralnode.status.repair_outlook import RepairOutlook
 from ralnode.status.text import advise_unlocking, fits, shorten, statements_in
-from ralnode.util.phrases import listed
+from ralnode.util.phrases import counted, listed
 from ralnode.util.quantities import format_duration, format_size
 
 CHANGING_OVER: Final = "The machines are working out a new plan. All files keep their copies meanwhile."
@@ -131,7 +131,7 @@ def _where(kinds: Set[int], *, is_one_host: bool) -> str:
     if is_one_host and max(kinds) > 1:
         often = "as often as you chose" if len(kinds) > 1 else "twice" if kinds == {2} else f"{max(kinds)} times"
         return f"{often}, but on one machine only"
-    return f"on {_machines(max(kinds))}" if len(kinds) == 1 else "on as many machines as you chose"
+    return f"on {counted(max(kinds), 'machine')}" if len(kinds) == 1 else "on as many machines as you chose"
 
 
 def _without_repair(inputs: HeadlineInputs, concerned: Sequence[EntryStatus], obstacle: Health) -> list[str]:
@@ -227,10 +227,6 @@ def _files(entries: Sequence[EntryStatus]) -> str:
         return "1 folder" if folder_count else "1 file"
     kind = "folders" if folder_count == len(entries) else "files and folders" if folder_count else "files"
     return f"{len(entries):,} {kind}"
-
-
-def _machines(count: int) -> str:
-    return "1 machine" if count == 1 else f"{count} machines"
 
 
 def _named(entries: Sequence[EntryStatus]) -> str:
