@@ -21,7 +21,7 @@ from ralnode.blocks.capacity import refusal
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.copy_survey import wait_for_files
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.lookup import find_replaced_node
+from ralnode.control.commands.lookup import ask_peer, find_replaced_node
 from ralnode.control.commands.room_gain import Gain, gain_by_offer
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
@@ -33,7 +33,6 @@ from ralnode.internal import jobs
 from ralnode.internal.pool_encryption import has_encrypted_disks
 from ralnode.protocol import answers, parameters
 from ralnode.protocol.jsonable import from_jsonable
-from ralnode.protocol.wire import decode_answer, encode
 from ralnode.room_balance import RoomBalance, bytes_by_copies
 from ralnode.util.quantities import format_size
 
@@ -155,12 +154,11 @@ async def _drain_replaced(node: ControlAccess, old: NodeId, *, one_copy: bool) -
     space, so the request is repeated for up to _PLAN_WAIT_SECONDS.
     """
     engine, deadline = node.engine, time.monotonic() + _PLAN_WAIT_SECONDS
-    request = encode("drain", {"draining": True, "one_copy": one_copy})
     while True:
         info, plan = engine.node(old), engine.active_plan
         has_same_plan = info is not None and plan is not None and info.report.digest == plan.digest
         try:
-            decode_answer(await node.transport.command(engine.peer(old), request))
+            await ask_peer(node, old, "drain", {"draining": True, "one_copy": one_copy})
             return
         except RefusedError:
             if has_same_plan or time.monotonic() >= deadline:
@@ -175,9 +173,8 @@ async def find_draining(node: ControlAccess) -> set[NodeId]:
     async def is_draining(peer: NodeId) -> bool:
         if peer != engine.me.id:
             with suppress(RalnodeError, TimeoutError):
-                async with asyncio.timeout(_ANSWER_SECONDS):
-                    body = await node.transport.command(engine.peer(peer), encode("drain", {}))
-                return from_jsonable(answers.DrainAnswer, decode_answer(body)).draining
+                answer = await ask_peer(node, peer, "drain", {}, seconds_max=_ANSWER_SECONDS)
+                return from_jsonable(answers.DrainAnswer, answer).draining
         info = engine.node(peer)
         return info is not None and info.draining
 

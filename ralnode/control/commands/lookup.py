@@ -1,14 +1,19 @@
-"""Finds the node that a user means by a name or peer id, for the handlers of control commands."""
+"""Finds the node that a user means by a name or peer id, and sends commands to other nodes, for the handlers of control
+commands.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
-from ralnode.api import Liveness, NodeInfo, NotFoundError, RefusedError, UsageError
+from ralnode.api import Liveness, NodeId, NodeInfo, NotFoundError, RefusedError, UsageError
+from ralnode.control.access import ControlAccess
 from ralnode.core.config.parsing import suggest
 from ralnode.dag import cid
 from ralnode.engine.pool_view import PoolView
+from ralnode.protocol.wire import decode_answer, encode
 
 _QUOTED_CHARS_MAX: Final = 200
 
@@ -53,6 +58,15 @@ def find_replaced_node(engine: PoolView, name_or_id: str) -> NodeInfo:
     others = [node for node in nodes if node.id != engine.me.id and node.name == name_or_id]
     dead = [node for node in others if engine.liveness(node.id) in (Liveness.DEAD, Liveness.LEFT)]
     return find_node(dead or others or nodes, name_or_id)
+
+
+async def ask_peer(
+    node: ControlAccess, peer: NodeId, name: str, params: Mapping[str, Any], *, seconds_max: float | None = None
+) -> Mapping[str, Any]:
+    """Run a command on a peer and return its answer. Raise the peer's RalnodeError, or TimeoutError after `seconds_max`."""
+    async with asyncio.timeout(seconds_max):
+        body = await node.transport.command(node.engine.peer(peer), encode(name, params))
+    return decode_answer(body)
 
 
 def _quoted(name_or_id: str) -> str:

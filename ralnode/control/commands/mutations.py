@@ -29,7 +29,7 @@ from ralnode.api.problems import LIST_WITHHELD
 from ralnode.catch_up.members import is_on_this_machine
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
-from ralnode.control.commands.lookup import find_dead_node, find_node
+from ralnode.control.commands.lookup import ask_peer, find_dead_node, find_node
 from ralnode.control.commands.revocation import describe_unreached
 from ralnode.dag import cid
 from ralnode.engine.pool_view import PoolView
@@ -38,7 +38,6 @@ from ralnode.identity.join_code import JoinCode
 from ralnode.internal import jobs
 from ralnode.protocol import answers, parameters
 from ralnode.protocol.jsonable import from_jsonable, to_jsonable
-from ralnode.protocol.wire import decode_answer, encode
 from ralnode.util.optional import offers
 from ralnode.util.phrases import listed
 
@@ -137,8 +136,7 @@ async def rotate(node: ControlAccess, params: parameters.RotateParams) -> answer
             )
 
     async def send_secret(found: NodeInfo, secret: bytes) -> None:
-        answer = await node.transport.command(engine.peer(found.id), encode("keep_secret", {"secret": secret.hex()}))
-        decode_answer(answer)
+        await ask_peer(node, found.id, "keep_secret", {"secret": secret.hex()})
 
     secret = await node.rotation.begin(tuple(named.values()), send_secret)
     others = [info for info in engine.nodes() if info.id != engine.me.id and info.id not in named]
@@ -252,9 +250,8 @@ async def accept_list_of_machine(node: ControlAccess) -> None:
     if not node.catch_up.withholds_list() and not withholding_disks:
         raise RefusedError(f"{node.engine.me.name} does not withhold its list of files. Nothing was changed")
     await accept_list_of_disk(node)
-    request = encode("verify", {"action": "accept-disk-list"})
     for peer in withholding_disks:
-        decode_answer(await node.transport.command(node.engine.peer(peer), request))
+        await ask_peer(node, peer, "verify", {"action": "accept-disk-list"})
 
 
 async def accept_list_of_disk(node: ControlAccess) -> None:

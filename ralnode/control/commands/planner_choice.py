@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 from ralnode.api import NodeInfo, NotFoundError, PluginError, RalnodeError, RefusedError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
+from ralnode.control.commands.lookup import ask_peer
 from ralnode.control.commands.plan_preview import Trial, describe_moves, try_planner
 from ralnode.core.config.effective import SYSTEM_FILE, Config
 from ralnode.core.config.parsing import suggest
@@ -34,7 +35,6 @@ from ralnode.protocol.planners import (
     UseParams,
     UsePreview,
 )
-from ralnode.protocol.wire import decode_answer, encode
 from ralnode.util.planner_flags import needs_files
 from ralnode.util.quantities import format_size
 
@@ -214,9 +214,7 @@ async def _ask(node: ControlAccess, info: NodeInfo, name: str) -> PlannerCheck |
     if info.id not in engine.live():
         return None
     try:
-        async with asyncio.timeout(_ANSWER_SECONDS_MAX):
-            body = await node.transport.command(engine.peer(info.id), encode("planner_check", {"name": name}))
-        answer = decode_answer(body)
+        answer = await ask_peer(node, info.id, "planner_check", {"name": name}, seconds_max=_ANSWER_SECONDS_MAX)
     except RalnodeError, TimeoutError:
         return None
     return PlannerCheck(**{key: " ".join(str(answer.get(key, "")).split()) for key in PlannerCheck.__match_args__})

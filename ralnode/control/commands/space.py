@@ -9,10 +9,10 @@ from ralnode.api import NodeInfo, RalnodeError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands import queries
 from ralnode.control.commands.declaration import command
+from ralnode.control.commands.lookup import ask_peer
 from ralnode.engine.health.pool_status import CHECKING_FILES
 from ralnode.protocol import parameters
 from ralnode.protocol.jsonable import from_jsonable
-from ralnode.protocol.wire import decode_answer, encode
 from ralnode.status.holdings import Holdings
 from ralnode.status.space import Gap, NodeCount, SpaceTable, space_table
 
@@ -51,5 +51,4 @@ async def _count_of(node: ControlAccess, info: NodeInfo) -> NodeCount:
 async def _holdings_of(node: ControlAccess, info: NodeInfo) -> Holdings:
     if info.id == node.engine.me.id:
         return await queries.holdings(node, parameters.Nothing())
-    answer = await node.transport.command(node.engine.peer(info.id), encode("holdings", {}))
-    return from_jsonable(Holdings, decode_answer(answer))
+    return from_jsonable(Holdings, await ask_peer(node, info.id, "holdings", {}))

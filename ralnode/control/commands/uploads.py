@@ -11,9 +11,9 @@ from typing import Final
 from ralnode.api import NodeInfo, RalnodeError
 from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
+from ralnode.control.commands.lookup import ask_peer
 from ralnode.protocol.jsonable import from_jsonable
 from ralnode.protocol.uploads import UploadsAnswer, UploadsParams
-from ralnode.protocol.wire import decode_answer, encode
 
 _ANSWER_SECONDS: Final = 10.0
 """The longest that a peer which has just gone offline can delay `du` and `rm`."""
@@ -40,8 +40,7 @@ async def uploads(node: ControlAccess, params: UploadsParams, *, asks_all: bool 
 async def _query_peer(node: ControlAccess, peer: NodeInfo, params: UploadsParams) -> UploadsAnswer:
     """Send the command to one peer. A peer that fails or is too slow is named in the answer as unanswered."""
     try:
-        async with asyncio.timeout(_ANSWER_SECONDS):
-            answer = await node.transport.command(node.engine.peer(peer.id), encode("uploads", asdict(params)))
-        return from_jsonable(UploadsAnswer, decode_answer(answer))
+        answer = await ask_peer(node, peer.id, "uploads", asdict(params), seconds_max=_ANSWER_SECONDS)
+        return from_jsonable(UploadsAnswer, answer)
     except RalnodeError, TimeoutError:
         return UploadsAnswer(unanswered=(peer.name,))
