@@ -8,11 +8,10 @@ registry.py parses the requests and turns the answers into JSON.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial, wraps
-from typing import Any, Final
+from functools import partial
+from typing import Final
 
 from ralnode.api import tree_answers
 from ralnode.api.damaged import DamagedPage
@@ -22,7 +21,6 @@ from ralnode.control.access import ControlAccess
 from ralnode.control.commands.declaration import command
 from ralnode.control.commands.uploads import uploads
 from ralnode.dag import cid
-from ralnode.files.tree.node_tree import NodeTree
 from ralnode.files.tree.snapshots import find_in_snapshot, refuse_snapshot
 from ralnode.files.write.sync import wait_until_known
 from ralnode.internal.possible_copies import possible_copies
@@ -34,20 +32,6 @@ _CATCH_UP_SECONDS: Final = 2.0
 """How long a count of copies waits for the peers to merge this node's latest changes. A peer's copies count only
 after it has merged them.
 """
-
-
-def tree_command(name: str) -> Callable[[Callable[[NodeTree, Any], Awaitable[Any]]], object]:
-    """Declare a command whose handler takes only the node's tree. Peers and the status page may send it too."""
-
-    def declare(handler: Callable[[NodeTree, Any], Awaitable[Any]]) -> object:
-        @command(name, from_page=True, needs_names=True)
-        @wraps(handler)
-        async def run(node: ControlAccess, params: Any) -> Any:
-            return await handler(node.tree, params)
-
-        return handler
-
-    return declare
 
 
 @command("entries", from_page=True, needs_names=True)
@@ -80,14 +64,14 @@ async def cid_of(node: ControlAccess, params: parameters.PathParams) -> listings
     return listings.CidAnswer(params.path, cid.to_text(found.cid or await node.folders.cid_of(path)))
 
 
-@tree_command("list")
-async def list_folder(tree: NodeTree, params: parameters.ListParams) -> tree_answers.FolderAnswer:
-    return await tree.browse(params.path.strip("/"), params.start, params.limit)
+@command("list", from_page=True, needs_names=True)
+async def list_folder(node: ControlAccess, params: parameters.ListParams) -> tree_answers.FolderAnswer:
+    return await node.tree.browse(params.path.strip("/"), params.start, params.limit)
 
 
-@tree_command("find")
-async def find(tree: NodeTree, params: parameters.FindParams) -> tree_answers.FolderAnswer:
-    return await tree.search(params.path.strip("/"), params.words, params.limit, params.start)
+@command("find", from_page=True, needs_names=True)
+async def find(node: ControlAccess, params: parameters.FindParams) -> tree_answers.FolderAnswer:
+    return await node.tree.search(params.path.strip("/"), params.words, params.limit, params.start)
 
 
 @command("walk", from_page=True, needs_names=True)
@@ -107,9 +91,9 @@ async def usage(node: ControlAccess, params: parameters.UsageParams) -> UsagePag
     return replace(page, uploads=(await uploads(node, UploadsParams(page.path), asks_all=False)).uploads)
 
 
-@tree_command("damaged")
-async def damaged(tree: NodeTree, params: parameters.DamagedParams) -> DamagedPage:
-    return await tree.damaged(params.path.strip("/"), params.start, params.limit, names_snapshots=True)
+@command("damaged", from_page=True, needs_names=True)
+async def damaged(node: ControlAccess, params: parameters.DamagedParams) -> DamagedPage:
+    return await node.tree.damaged(params.path.strip("/"), params.start, params.limit, names_snapshots=True)
 
 
 @command("show", from_page=True, needs_names=True)
@@ -126,9 +110,9 @@ async def remove(node: ControlAccess, params: parameters.RemoveParams) -> tree_a
     return removed
 
 
-@tree_command("empty_trash")
-async def empty_trash(tree: NodeTree, params: parameters.EmptyTrashParams) -> tree_answers.RemovedAnswer:
-    return await tree.empty_trash((params.path or "").strip("/"))
+@command("empty_trash", from_page=True, needs_names=True)
+async def empty_trash(node: ControlAccess, params: parameters.EmptyTrashParams) -> tree_answers.RemovedAnswer:
+    return await node.tree.empty_trash((params.path or "").strip("/"))
 
 
 @command("undelete", from_page=True, needs_names=True)
@@ -145,19 +129,19 @@ async def log(node: ControlAccess, params: parameters.PathParams) -> tree_answer
     return await node.tree.history(params.path.strip("/"))
 
 
-@tree_command("trash")
-async def trash(tree: NodeTree, params: parameters.PathParams) -> tree_answers.TrashAnswer:
-    return await tree.trash(params.path.strip("/"))
+@command("trash", from_page=True, needs_names=True)
+async def trash(node: ControlAccess, params: parameters.PathParams) -> tree_answers.TrashAnswer:
+    return await node.tree.trash(params.path.strip("/"))
 
 
-@tree_command("set")
-async def set_policy(tree: NodeTree, params: parameters.SetParams) -> tree_answers.PolicyAnswer:
-    return await tree.set_policy(params.path.strip("/"), params.settings, makes_folder=params.create)
+@command("set", from_page=True, needs_names=True)
+async def set_policy(node: ControlAccess, params: parameters.SetParams) -> tree_answers.PolicyAnswer:
+    return await node.tree.set_policy(params.path.strip("/"), params.settings, makes_folder=params.create)
 
 
-@tree_command("preview_set")
-async def preview_policy(tree: NodeTree, params: parameters.SetParams) -> tree_answers.PolicyPreview:
-    return await tree.preview_policy(params.path.strip("/"), params.settings)
+@command("preview_set", from_page=True, needs_names=True)
+async def preview_policy(node: ControlAccess, params: parameters.SetParams) -> tree_answers.PolicyPreview:
+    return await node.tree.preview_policy(params.path.strip("/"), params.settings)
 
 
 @command("erase_deleted", from_page=True, needs_names=True)
