@@ -38,7 +38,14 @@ from ralnode_install.disk_checks import data_folder
 from ralnode_install.encryption import first_join, key_file, unlocking
 from ralnode_install.encryption import steps as encryption
 from ralnode_install.encryption.commands import KeyFile
-from ralnode_install.findings import describe_disk, describe_services_off, find_rooms, next_step, was_uninstalled
+from ralnode_install.findings import (
+    describe_disk,
+    describe_services_off,
+    describe_sign_in,
+    find_rooms,
+    next_step,
+    was_uninstalled,
+)
 from ralnode_install.install_steps import RELOAD, check, install_steps, packaged_install_steps
 from ralnode_install.member_jobs import MemberJobs
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
@@ -48,7 +55,6 @@ from ralnode_install.plugin_check import check_upgrade, package_warnings
 from ralnode_install.ports import Port, describe_ports, ports_of
 from ralnode_install.program import Program, build_of, this_program
 from ralnode_install.service_rights import unreadable_notes
-from ralnode_install.sign_in_link import describe_sign_in
 
 
 @dataclass(frozen=True, slots=True)

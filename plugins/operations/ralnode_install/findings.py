@@ -1,8 +1,11 @@
-"""Finds what `ralnode install` reports after its steps: each node's disk and room, the services that are off, and the next step."""
+"""Finds what `ralnode install` reports after its steps: each node's disk and room, the services that are off, the next
+step, and how to sign in to the page.
+"""
 
 from __future__ import annotations
 
 import os
+import sys
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -10,9 +13,11 @@ from typing import Final
 from ralnode.api import ClusterStatus, ConfigError, LocalError, RalnodeError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.systemd_service import advice_if_stopped
+from ralnode.cli.text import clean
 from ralnode.internal.system.devices import mount_of
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.node_room import NodeRoom, ask_room, measure_room
+from ralnode.protocol.answers import PageAnswer
 from ralnode.status.joining import join_fault
 from ralnode_install import node_units
 from ralnode_install.disk_checks import fstab_notes
@@ -113,3 +118,21 @@ def describe_services_off(layout: Layout, *, is_reinstall: bool) -> list[str]:
     if has_offsite and not os.path.lexists(units_dir / "timers.target.wants/ralnode-offsite.timer"):
         notes.append(_OFFSITE_IS_OFF)
     return notes
+
+
+def describe_sign_in(layout: Layout) -> str:
+    """Say how to sign in to the service's page. Return "" if the service does not run or has no page.
+
+    The link is a credential, so only a terminal gets one. Any other output may be kept in a log.
+    """
+    if not layout.is_running_system:
+        return ""
+    client = NodeClient([layout.control_socket(layout.config)])
+    try:
+        answer = client.ask(PageAnswer, "page", {"action": "link" if sys.stdout.isatty() else "show"})
+    except RalnodeError:
+        return ""
+    if not answer.link:
+        return "For a link that signs you in to the page: sudo ralnode login-link"
+    minutes = answer.link_seconds // 60
+    return f"\nOpen the page with this one-time link (expires in {minutes} minutes):\n{clean(answer.link)}"

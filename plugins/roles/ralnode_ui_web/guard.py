@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
@@ -20,7 +20,7 @@ from starlette.applications import Starlette
 from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import Mount, Route
+from starlette.routing import Match, Mount, Route
 from starlette.types import Message, Receive, Scope, Send
 
 from ralnode.api import NodeApi, RalnodeError, RefusedError, UsageError
@@ -32,7 +32,6 @@ from ralnode.util.acting_user import act_as
 from ralnode_ui_web.bounds import BODY_BYTES_MAX, BODY_SECONDS_MAX, FIELDS_MAX
 from ralnode_ui_web.confined_node import ConfinedNode
 from ralnode_ui_web.hosts import Hosts
-from ralnode_ui_web.logged_targets import logged_target
 from ralnode_ui_web.replies import ErrorReply, Replies, error_reply_of
 from ralnode_ui_web.route_rights import Need, must_wait, need_of_request
 from ralnode_ui_web.submissions import Submissions
@@ -195,7 +194,7 @@ class Guard:
         request.state.form = Form()
         adopt_zone(request.cookies)
         is_write = request.method not in _SAFE or scope["path"] in _UPLOADS  # an upload asks first whether it fits
-        note_target(partial(logged_target, self._routes, request), is_write=is_write)
+        note_target(partial(_logged_target, self._routes, request), is_write=is_write)
         try:
             refusal = await self._check(request, connection)
         except BodyError as error:
@@ -340,3 +339,19 @@ class _GuardedConnection:
         if message.get("more_body") and self._is_revoked():
             raise RefusedError("the user has lost the right to this download")
         await self._send(message)
+
+
+def _logged_target(routes: Sequence[Route | Mount], request: Request) -> str:
+    """Return a request's path for the log, without secrets and user names. An upload's file is added to it."""
+    path: str = request.scope["path"]
+    for prefix in (SHARED, "/account/users/"):
+        if path.startswith(prefix):
+            return f"{prefix}…"
+    scope = {**request.scope, "root_path": ""}
+    if all(route.matches(scope)[0] is Match.NONE for route in routes):
+        return "an unknown address"  # it may be a damaged link
+    query = request.query_params
+    if path.endswith("/upload") and "name" in query:
+        file = f"{query.get('folder', '')}/{query['name']}".lstrip("/")
+        return f"{path} ({file})"
+    return path

@@ -7,7 +7,7 @@ import pytest
 
 from ralnode.api import UnavailableError
 from ralnode.internal.system.layout import Layout
-from ralnode_install import command, sign_in_link
+from ralnode_install import command, findings
 from ralnode_install.plan import Plan
 
 LINK = "http://127.0.0.1:9080/sign-in/link?code=secret"
@@ -22,7 +22,7 @@ def test_install_prints_a_sign_in_link_only_on_a_terminal(layout, program, monke
     monkeypatch.setattr(Layout, "is_running_system", True)
     monkeypatch.setattr(sys.stdout, "isatty", lambda: case != "log")
     ask = Mock(side_effect=UnavailableError("no node") if case == "stopped" else answer_of_page)
-    monkeypatch.setattr(sign_in_link, "NodeClient", lambda _sockets: Mock(ask=ask))
+    monkeypatch.setattr(findings, "NodeClient", lambda _sockets: Mock(ask=ask))
     results = {
         "this_program": program, "global_options": Mock(json=False), "_plan_moves": Plan(), "check": None,
         "install_steps": [], "refuse_given": None, "refuse_without_root": None, "next_step": "",
