@@ -16,7 +16,6 @@ import typer
 from ralnode.api import PeerError
 from ralnode.api.damaged import DamagedPage
 from ralnode.api.finding import FoundPage, Search, UsagePage
-from ralnode.api.past import PastState
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.context import global_options, node_client
@@ -72,13 +71,8 @@ def show_found(
         return count
     if lists_missing and first.past:
         _write("".join(f"{NOT_KEPT:>9}  {'':<16}  {clean(each)}\n" for each in first.past.missing_paths))
-    warn_of_past(first.past)
+    show_notes(describe_past(first.past))
     return count
-
-
-def warn_of_past(past: PastState | None) -> None:
-    """Say on standard error what a past time lacks, if anything."""
-    show_notes(describe_past(past))
 
 
 def show_all_below(ctx: typer.Context, path: str) -> None:

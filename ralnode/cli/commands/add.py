@@ -316,10 +316,7 @@ def _describe_absence(status: api.ClusterStatus, wanted_copies: int) -> str:
 
 def _count_expected(status: api.ClusterStatus) -> int:
     """Count the storing nodes that are online, or whose return the pool still waits for."""
-    return sum(
-        node.liveness in (api.Liveness.ALIVE, api.Liveness.SUSPECT) or bool(node.repair_in_seconds)
-        for node in status.storing_nodes
-    )
+    return sum(node.liveness.is_live or bool(node.repair_in_seconds) for node in status.storing_nodes)
 
 
 def format_added(answer: AddedAnswer) -> str:

@@ -12,10 +12,11 @@ from ralnode.api.finding import FolderSize, UnfinishedUpload, UsagePage
 from ralnode.api.past import PastState
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.output import show_json
-from ralnode.cli.paged_results import pages, warn_of_past
+from ralnode.cli.output import show_json, show_notes
+from ralnode.cli.paged_results import pages
 from ralnode.cli.text import argument, clean
 from ralnode.status.space import SpaceTable
+from ralnode.text.past_text import describe_past
 from ralnode.util.quantities import format_duration, format_size
 
 
@@ -67,7 +68,7 @@ def command(
         if space is not None:
             lines += _space_lines(space)
         typer.echo("\n".join(lines))
-        warn_of_past(past)
+        show_notes(describe_past(past))
 
 
 def _ask_for_space(ctx: typer.Context) -> SpaceTable | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import replace
 from functools import partial
 from typing import Annotated, Final
@@ -20,7 +19,7 @@ from ralnode.cli.context import node_client
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.table import grid
-from ralnode.cli.text import clean
+from ralnode.cli.text import clean, format_time
 from ralnode.protocol.answers import SignInLines, TokenLine, TokensAnswer
 from ralnode.util.wall_clock import wall_ms
 
@@ -129,5 +128,4 @@ def _format_list(tokens: tuple[TokenLine, ...]) -> Table | Text:
 def _format_expiry(unix_ms: int) -> str:
     if not unix_ms:
         return "never"
-    until = time.strftime("%Y-%m-%d %H:%M", time.localtime(unix_ms / 1000))
-    return f"{until}{' (expired)' if unix_ms <= wall_ms() else ''}"
+    return f"{format_time(unix_ms)}{' (expired)' if unix_ms <= wall_ms() else ''}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from functools import partial
 from typing import Annotated
 
@@ -16,7 +15,7 @@ from ralnode.cli.console import plain
 from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.password_input import read_password
 from ralnode.cli.table import grid
-from ralnode.cli.text import clean
+from ralnode.cli.text import clean, format_time
 from ralnode.protocol.links import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
 from ralnode.util.quantities import parse_duration
 
@@ -76,7 +75,7 @@ def _expiry(text: str | None) -> dict[str, float]:
 
 def _format_added(answer: NewLinkAnswer, *, has_password: bool) -> RenderableType:
     """Print the notes about a new link to standard error, and return only its URL, which scripts read."""
-    until = _format_time(answer.expires_unix_ms)
+    until = format_time(answer.expires_unix_ms)
     notice = with_sudo(
         f"This link opens {answer.path} as it is now, until {until}. To revoke it: ralnode link remove {answer.id}"
     )
@@ -93,13 +92,9 @@ def _format_list(answer: LinksAnswer) -> RenderableType:
     for link in answer.links:
         opens = link.path if link.is_there else f"nothing: {link.path} was changed, moved or deleted"
         opens += f" (shared by {link.user})" * bool(link.user) + " (with a password)" * link.has_password
-        table.add_row(plain(link.id), plain(_format_time(link.expires_unix_ms)), plain(opens))
+        table.add_row(plain(link.id), plain(format_time(link.expires_unix_ms)), plain(opens))
     return table
 
 
 def _format_removed(answer: RemovedLinkAnswer) -> RenderableType:
     return Group(plain(f"Revoked the link to {answer.path}."), *map(plain, answer.notes))
-
-
-def _format_time(unix_ms: int) -> str:
-    return time.strftime("%Y-%m-%d %H:%M", time.localtime(unix_ms / 1000))
