@@ -162,7 +162,7 @@ def remove(
         bool, typer.Option("--one-copy", help="Go ahead although some files will have one copy only.")
     ] = False,
     lost: Annotated[bool, typer.Option("--lost", help="The disk is dead or gone, and cannot be drained.")] = False,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    yes: Yes = False,
     dry_run: DryRun = False,
 ) -> None:
     """Copy everything off a disk, then take it out of the pool.

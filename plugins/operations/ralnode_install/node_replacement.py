@@ -87,10 +87,7 @@ def plan_replacement(layout: Layout, choice: Choice) -> Plan | None:
         _plan_disk(layout, config, disk_folder, plan)
     _plan_host(layout, plan)
     plan.steps.append(_aside_step(folder))
-    plan.steps.append(
-        Step("let the service start with a new node", partial(node_migration.forget_missing_node, layout))
-    )
-    _plan_new_folder(layout, choice, folder, list(filter(None, disk_folders.values())), plan)
+    _plan_new_node(layout, choice, folder, list(filter(None, disk_folders.values())), plan)
     plan.notes.append(
         "nothing was deleted, and the old folders may have files of their own. If this machine still has the original's "
         f"name, change its host name or the name in {layout.config}, and restart the service"
@@ -118,10 +115,7 @@ def _plan_giving_up(layout: Layout, choice: Choice) -> Plan | None:
         if unit != MAIN and is_locked(folder):
             plan.faults[unit] = ConfigError(describe_lock(folder))
     plan.steps.append(_aside_step(target.resolve(), "the locked node"))
-    plan.steps.append(
-        Step("let the service start with a new node", partial(node_migration.forget_missing_node, layout))
-    )
-    _plan_new_folder(layout, choice, target.resolve(), [], plan)
+    _plan_new_node(layout, choice, target.resolve(), [], plan)
     plan.notes.append("nothing was deleted. Join the pool again, and take the former node out with `ralnode forget`")
     return plan
 
@@ -219,8 +213,10 @@ def _plan_host(layout: Layout, plan: Plan) -> None:
         plan.notes.append("if this machine and the original share a computer, give both the same `[node] host`")
 
 
-def _plan_new_folder(layout: Layout, choice: Choice, former: Path, disk_folders: list[Path], plan: Plan) -> None:
-    """Add the steps that prepare the new node's data folder, on the disk of `--disk` if that is given."""
+def _plan_new_node(layout: Layout, choice: Choice, former: Path, disk_folders: list[Path], plan: Plan) -> None:
+    """Add the steps that forget the former node and prepare a data folder, on the disk of `--disk` if that is given."""
+    forget = partial(node_migration.forget_missing_node, layout)
+    plan.steps.append(Step("let the service start with a new node", forget))
     configured = node_migration.configured_folder(layout, layout.config).resolve()
     target = former
     if choice.disk:
