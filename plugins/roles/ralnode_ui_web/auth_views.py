@@ -234,7 +234,7 @@ class AuthViews(Views):
         return self._replies.form_page(
             request, "account.html", error, accounts=accounts.roles, tokens=accounts.tokens, now_ms=wall_ms(), new_token=new_token,
             is_password_changed="changed" in request.query_params, reopened=reopened, session_count=self._auth.session_count,
-            password_chars_min=PASSWORD_CHARS_MIN, token_days=bounds.TOKEN_DAYS, quotas=await _own_quotas(request),
+            password_chars_min=PASSWORD_CHARS_MIN, quotas=await _own_quotas(request),
         )  # fmt: skip
 
 

@@ -12,7 +12,7 @@ from ralnode.api import EventLine, PeerError, PlanChange
 from ralnode.protocol.jsonable import from_jsonable
 from ralnode.util.phrases import counted
 from ralnode_ui_web.nodecards import NodeCard
-from ralnode_ui_web.survey import CAPACITY, CHECK, DISK_HEALTH, JOBS, RESTART, STATUS, Answer, Survey
+from ralnode_ui_web.survey import CAPACITY, CHECK, DISK_HEALTH, JOBS, RESTART, STATUS, Survey
 from ralnode_ui_web.text_format import percent
 
 _START: Final = (("start", "Start"),)
@@ -65,20 +65,16 @@ class MachineFacts:
 def machine_facts(survey: Survey, card: NodeCard) -> MachineFacts:
     """Return the facts about one node, which only admins may see."""
     peer_id = card.status.id
-    recorded = _fields(survey.answer(JOBS, subject_id=peer_id))
+    recorded = survey.fields(JOBS, subject_id=peer_id)
     jobs = tuple(recorded["steps"]) if "steps" in recorded else None
     if not card.is_up:
         return MachineFacts(None, None, jobs)
     return MachineFacts(_log(survey, peer_id), _controls(survey, peer_id), jobs)
 
 
-def _fields(answer: Answer | None) -> Mapping[str, Any]:
-    return answer.fields if answer else {}
-
-
 def _log(survey: Survey, peer_id: str) -> MachineLog | None:
     try:
-        log = from_jsonable(MachineLog, _fields(survey.answer(STATUS, peer_id)))
+        log = from_jsonable(MachineLog, survey.fields(STATUS, peer_id))
     except PeerError:
         return None
     figures = [each.unix_ms for each in log.events]
@@ -90,7 +86,7 @@ def _log(survey: Survey, peer_id: str) -> MachineLog | None:
 def _controls(survey: Survey, peer_id: str) -> Controls:
     """Offer only the actions that the node has confirmed."""
     restart, check, smart, capacity = (
-        _fields(survey.answer(command, peer_id)) for command in (RESTART, CHECK, DISK_HEALTH, CAPACITY)
+        survey.fields(command, peer_id) for command in (RESTART, CHECK, DISK_HEALTH, CAPACITY)
     )
     text, buttons = _CHECK_STATES.get(str(check.get("state")), _NO_ANSWER)
     text = text.format(percent=percent(_count(check, "checked_count"), _count(check, "total_count")))

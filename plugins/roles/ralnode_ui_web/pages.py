@@ -120,20 +120,17 @@ class Page:
     @property
     def planners(self) -> Mapping[str, Any] | None:
         """The installed planners and the pool's choice, or None while they are not known."""
-        answer = self._survey.answer(PLANNERS)
-        return answer.fields if answer else None
+        return self._survey.fields(PLANNERS) or None
 
     @property
     def space(self) -> Mapping[str, Any] | None:
         """The table of space as the node has made it, or None while it is not known."""
-        answer = self._survey.answer(SPACE)
-        return answer.fields if answer else None
+        return self._survey.fields(SPACE) or None
 
     @property
     def latest_files(self) -> list[Mapping[str, Any]] | None:
         """The files that were saved last, or None while they are not known."""
-        answer = self._survey.answer(LATEST_FILES)
-        return list(answer.fields["files"]) if answer else None
+        return self._survey.fields(LATEST_FILES).get("files")
 
 
 def make_templates(**functions: Callable[..., object]) -> Templates:

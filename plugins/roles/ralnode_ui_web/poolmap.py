@@ -145,8 +145,7 @@ def _health(card: NodeCard, survey: Survey) -> str:
     """Return the word for the worst physical disk beneath a node. A node that is offline keeps its last warning."""
     if any(problem.kind == DISK_PREDICTS_FAILURE for problem in card.status.problems):
         return "failing"
-    answer = survey.answer(DISK_HEALTH, card.status.id)
-    disks = answer.fields.get("disks") if answer else None
+    disks = survey.fields(DISK_HEALTH, card.status.id).get("disks")
     if not isinstance(disks, list) or not disks:
         return "unknown"
     states = [str(each.get("state")) if isinstance(each, dict) else "" for each in disks]

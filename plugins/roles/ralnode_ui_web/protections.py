@@ -163,12 +163,11 @@ def _is_unfinished(check: _DiskCheck, now_ms: int) -> bool:
 
 
 def _check_of(survey: Survey, node_id: str) -> _DiskCheck | None:
-    answer = survey.answer(CHECK, node_id)
     try:
-        check = from_jsonable(_DiskCheck, answer.fields) if answer else None
-    except PeerError:
+        check = from_jsonable(_DiskCheck, survey.fields(CHECK, node_id))
+    except PeerError:  # the node has given no answer, or a malformed one
         return None
-    return check if check and max(abs(check.ended_unix_ms), abs(check.due_unix_ms)) < 2**63 else None
+    return check if max(abs(check.ended_unix_ms), abs(check.due_unix_ms)) < 2**63 else None
 
 
 def _standby(status: ClusterStatus, survey: Survey) -> Protection:

@@ -81,6 +81,11 @@ class Survey:
         age_seconds = time.monotonic() - arrived_seconds
         return Answer(fields, age_seconds) if age_seconds < _VALID_SECONDS else None
 
+    def fields(self, command: str, node_id: str | None = None, subject_id: str = "") -> Mapping[str, Any]:
+        """Return the fields of the latest answer, which are empty if there is none."""
+        answer = self.answer(command, node_id, subject_id)
+        return answer.fields if answer else {}
+
     async def ask_all(self, status: ClusterStatus, *, is_admin: bool, machine_id: str = "") -> None:
         """Ask all questions of the overview, or of the page of `machine_id`, and wait briefly for their answers."""
         questions = dict(_questions(status, machine_id, is_admin=is_admin))
