@@ -15,6 +15,7 @@ from command_line import cli_fork
 from harness import release_parts, removed_plugins, tiers
 from hypothesis import HealthCheck, given, settings, strategies
 from pools import spawned_node
+from simulator import work
 
 pytest_plugins = ["harness.isolation", "pools.fixtures", "stand_ins.block_bench", "names.named_files"]
 
@@ -159,6 +160,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
+    work.stop_counting()
     if nextitem is None or nextitem.path != item.path:
         waits.unwatch_ended_processes()
 

@@ -58,7 +58,7 @@ from simulator.world import World
 GOSSIP_PORT = 9090
 TRANSPORT_PORT = 10090
 COUNTED_TURNS = 4
-"""The work of one in this many events is counted. Counting doubles an event's time, and slow events recur anyway."""
+"""The work of one in this many events is counted. Slow events recur, so a sample finds them."""
 _STATES = {Held.NO: ABSENT, Held.CACHED: CACHED, Held.LINKED: LINKED, Held.COPY: COPY}
 _LOG = logging.getLogger("ralnode.simulator")
 _LOG.setLevel(logging.CRITICAL)
