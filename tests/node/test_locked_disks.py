@@ -1,6 +1,7 @@
 """The status, the page and `doctor` call a locked disk locked, on its own machine and on the others."""
 
 import os
+from functools import partial
 
 import pytest
 from disks.loose_disk import LooseDisk
@@ -56,7 +57,9 @@ def test_a_locked_disk_is_called_locked_until_it_is_unlocked(tmp_path):
                 assert "1 disk is locked" in words and "sudo ralnode disk unlock" in words, text
                 assert "switch on" not in words and "forget" not in words, text
                 assert "offline" not in words and "start that node" not in words, text
-            assert b"box-two is locked" in machine.attempt("--node", "box-two", "status").stderr
+            # A node's record follows its status a moment later.
+            ask_locked_node = partial(machine.attempt, "--node", "box-two", "status")
+            wait_for(lambda ask=ask_locked_node: b"box-two is locked" in ask().stderr)
 
         fscrypt.add_key(folder, KEY.kernel_key)
         wait_for(lambda: "lock" not in full_text(status_of(attic)))
