@@ -2,7 +2,8 @@
 
 Imports take most of the time of a short command and of a node's start. A fork skips them. Unlike a call of `main()` in the
 test's own process, it is a child process with its own streams, environment, working directory and exit code. All forks of
-one test process share a hash seed, so the tests of upgrades and the household still start real programs.
+one test process share a hash seed, so the rolling upgrade, the audit and the household still start real programs.
+A fork hashes new passwords at a low cost.
 
 `popen` and `run` stand in for `subprocess.Popen` and `subprocess.run`. They start the real program whenever a fork might
 behave differently.
@@ -44,6 +45,8 @@ _SAVE_AND_DIE = signal.SIGRTMIN
 _SAVING_SECONDS_MAX = 10
 _STOPPED_BY_GUARD = 113
 """The exit code of a fork whose test must be skipped."""
+_exit_codes = []
+"""In a fork, this holds the exit code once the command has returned."""
 
 
 def popen(args, **options):
@@ -191,6 +194,13 @@ def _import_submodules(package):
             _import_submodules(importlib.import_module(f"{package.__name__}.{found.name}"))
 
 
+def _make_passwords_cheap():
+    """Lower the cost of new password hashes, which is otherwise a third of a second. Each record names its own cost."""
+    from ralnode.access import passwords  # noqa: PLC0415
+
+    passwords._N = passwords.DUMMY_RECORD["n"] = 16
+
+
 def _prepare_coverage():
     """Save what the imports have reached, so that no fork repeats it, and let forks handle `_SAVE_AND_DIE`."""
     from coverage import Coverage  # noqa: PLC0415
@@ -257,10 +267,38 @@ def _apply_request(request, streams):
     HostGuard(**request["guard"]).install(skip=lambda _reason: os._exit(_STOPPED_BY_GUARD))
 
 
+def _run(entry):
+    """Run the program, and note a command's exit code for `_exit_early`.
+
+    A node ends as a real process does, so that the tests see a crash during its last steps.
+    """
+    try:
+        entry()
+    except SystemExit as end:
+        if isinstance(end.code, int) and "run" not in sys.argv and not _MEASURES_COVERAGE:
+            _exit_codes.append(end.code)
+        raise
+
+
+def _exit_early():
+    """End a command after its threads and its other exit handlers, but before Python takes its modules apart.
+
+    A fork holds the whole product, and would copy every page of it. That costs more than most commands do.
+    """
+    if not _exit_codes:
+        return
+    with suppress(OSError, ValueError):  # Python's own exit reports a stream that cannot be flushed
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(_exit_codes[0])
+
+
 if __name__ == "__main__":
     del sys.path[0]  # the product must not find the modules of the tests
+    atexit.register(_exit_early)  # the first handler runs last
     entry = _import_product()
+    _make_passwords_cheap()
     if _MEASURES_COVERAGE:
         _prepare_coverage()
     _apply_request(*_serve())
-    entry()
+    _run(entry)
