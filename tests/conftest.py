@@ -35,6 +35,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", action="append", choices=tiers.TIERS, help="run only this tier; may be repeated")
     parser.addoption("--part", choices=release_parts.NAMES, help="run only the tests of this part of the release check")
     parser.addoption("--firefox", action="store_true", help="run only the tests of forms and uploads, in Firefox")
+    parser.addoption("--headless-shell", action="store_true", help="drive Chromium's lighter build, if it is installed")
     parser.addoption(
         "--fork-commands",
         action="store_true",

@@ -7,8 +7,9 @@ HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
 # The build and the quick tests need these.
 BASIC_PACKAGES='acl binutils ca-certificates gcc git iproute2 libc6-dev libheif1'
 CI_PACKAGES='
-    btrfs-progs chromium curl debootstrap default-jdk-headless e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime
-    libnss3-tools litmus mergerfs ntfs-3g rclone restic rsync samba samba-vfs-modules smbclient systemd unzip xfsprogs
+    btrfs-progs chromium chromium-headless-shell curl debootstrap default-jdk-headless e2fsprogs exfat-fuse exfatprogs
+    fuse3 jq libfaketime libnss3-tools litmus mergerfs ntfs-3g rclone restic rsync samba samba-vfs-modules smbclient
+    systemd unzip xfsprogs
 '
 RELEASE_PACKAGES='borgbackup lintian minidlna postgresql rsnapshot syncthing'
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"

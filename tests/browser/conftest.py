@@ -1,6 +1,7 @@
 """Debian's Chromium driven by Playwright, and a cluster of real processes to look at.
 
-With the option `--firefox`, Debian's Firefox takes Chromium's place. Tests do not ask which of them they have.
+With the option `--firefox`, Debian's Firefox takes Chromium's place, and with `--headless-shell` Chromium's lighter build
+does. Tests do not ask which of them they have.
 
 The synchronous API of Playwright runs a loop of its own in this thread, so browser and tests of asyncio must not
 overlap: everything here lives no longer than its module.
@@ -26,6 +27,8 @@ from ralnode_command_demo import processes
 from ralnode_command_demo.processes import DemoCluster, DemoNode
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
+HEADLESS_SHELL = shutil.which("chromium-headless-shell")
+"""The same engine without the browser's own windows. It opens a context in a sixth of the CPU time."""
 CAPACITIES = (200_000_000, 120_000_000, 150_000_000, 120_000_000)
 FILES = {"holiday.mp4": 9_000_000, "letters.tar": 4_000_000}
 NOT_OURS = ("Failed to load resource",)
@@ -62,15 +65,20 @@ def _runs_in_firefox(item: pytest.Item) -> bool:
 def chromium(pytestconfig: pytest.Config) -> Iterator[Any]:
     """A browser; skips where there is none."""
     api = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed (pip install -e .[dev])")
-    yield from _firefox(api) if pytestconfig.getoption("--firefox") else _chromium(api)
+    if pytestconfig.getoption("--firefox"):
+        yield from _firefox(api)
+    elif pytestconfig.getoption("--headless-shell") and HEADLESS_SHELL:
+        yield from _chromium(api, HEADLESS_SHELL)
+    else:
+        yield from _chromium(api, CHROMIUM)
 
 
-def _chromium(api: Any) -> Iterator[Any]:
-    if CHROMIUM is None:
+def _chromium(api: Any, program: str | None) -> Iterator[Any]:
+    if program is None:
         pytest.skip("Chromium is not installed (apt-get install chromium)")
     with api.sync_playwright() as playwright:
         browser = playwright.chromium.launch(
-            executable_path=CHROMIUM, args=["--no-sandbox", "--disable-dev-shm-usage"], timeout=30_000
+            executable_path=program, args=["--no-sandbox", "--disable-dev-shm-usage"], timeout=30_000
         )
         yield browser
         browser.close()

@@ -134,7 +134,7 @@ def test_the_release_check_runs_every_test_and_every_other_step(check):
     done, calls = check("--release")
     assert done.returncode == 0
     assert sorted(re.findall(r"--part=(\S+)", calls)) == sorted(release_parts.NAMES)
-    assert not re.search(r"--part=.*--tier|--fork-commands", calls)
+    assert not re.search(r"--part=.*--tier|--fork-commands|--headless-shell", calls)
     from_source = {name for name in release_parts.NAMES if f"--part={name} (frozen)" not in calls}
     assert from_source == {"quick", "simulator", "lived-in", *release_parts.numbered("sweep")}
     for step in ("mypy", "lint-imports", "packaging/build \n", "--arch arm64", "deb-test bookworm", "deb-test trixie"):
