@@ -17,7 +17,13 @@ from hypothesis import HealthCheck, given, settings, strategies
 from pools import spawned_node
 from simulator import work
 
-pytest_plugins = ["harness.isolation", "pools.fixtures", "stand_ins.block_bench", "names.named_files"]
+pytest_plugins = [
+    "harness.isolation",
+    "pools.fixtures",
+    "stand_ins.block_bench",
+    "names.named_files",
+    "page.compiled_templates",
+]
 
 CPU_SECONDS_BEFORE = pytest.StashKey[float]()
 WORKERS_MAX = 8
