@@ -27,7 +27,7 @@ pytest_plugins = [
 
 CPU_SECONDS_BEFORE = pytest.StashKey[float]()
 WORKERS_MAX = 8
-FOLDERS_WITH_REAL_STARTS = ("bench", "frozen", "upgrade")
+FOLDERS_WITH_REAL_STARTS = ("bench", "frozen")
 
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("any machine")

@@ -58,6 +58,7 @@ def choose_versions():
 @pytest.mark.release(reason="it takes minutes, and matters only for a release")
 @pytest.mark.skipif(not shutil.which("cc"), reason="a C compiler is missing: apt-get install gcc")
 @needs_fuse
+@pytest.mark.executable
 @pytest.mark.timeout(2700)
 def test_a_lived_in_pool_is_no_worse_than_with_the_last_release(tmp_path, capsys):
     began = time.monotonic()

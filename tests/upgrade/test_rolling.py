@@ -21,7 +21,7 @@ from waits import wait_for
 from ralnode import __version__
 from ralnode.access import nt_hashes
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.executable, pytest.mark.timeout(900)]
 NAMES = ("attic", "cellar", "desk")
 
 

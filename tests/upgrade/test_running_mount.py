@@ -15,7 +15,7 @@ from waits import wait_for
 
 from ralnode import __version__
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), needs_fuse]
+pytestmark = [pytest.mark.slow, pytest.mark.executable, pytest.mark.timeout(900), needs_fuse]
 
 
 def use_every_request(folder):
