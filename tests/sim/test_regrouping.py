@@ -48,9 +48,8 @@ def is_healthy(c):
     return all(node.engine.status(node.now).health is Health.HEALTHY for node in c.up())
 
 
-@pytest.mark.parametrize(
-    "sizes_mib", [(200, 200, 200, 200), pytest.param((300, 250, 150, 100), marks=pytest.mark.release)]
-)
+@pytest.mark.release(reason="CI regroups a nearly full pool in the next test, and checks the preview on real nodes")
+@pytest.mark.parametrize("sizes_mib", [(200, 200, 200, 200), (300, 250, 150, 100)])
 def test_a_nearly_full_pool_moves_what_the_preview_says(parts, sizes_mib):
     """The simulator's rule S2 checks at every release that two copies remain."""
     c = scattered_pool(parts, 1, sizes_mib, 0.95)

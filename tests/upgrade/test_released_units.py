@@ -39,7 +39,7 @@ from ralnode_watch.reader.client import ReaderConnection
 pytestmark = [
     pytest.mark.needs_plugin("smb"),
     pytest.mark.slow,
-    pytest.mark.release_cases("*[6f10d071*]", "*[0b3fcf2d*]", reason="CI runs the two latest recordings"),
+    pytest.mark.release_cases("*[6f10d071*]", "*[0b3fcf2d*]", "*[a16ea708*]", reason="CI runs the latest recording"),
 ]
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="these units run as root")
 RECORDINGS = sorted((DATA / "units").glob("*.txt"))
