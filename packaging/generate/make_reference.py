@@ -98,7 +98,7 @@ curl -fsS -H "Authorization: Bearer $KEY" -T notes.txt 'http://127.0.0.1:9080/ap
 curl -fsS -H "Authorization: Bearer $KEY" http://127.0.0.1:9080/api/v1/files/inbox
 ```
 
-A key is valid on the machine that made it, and the scope `admin` includes the others. `/metrics` also answers the
+An access key for the API is valid on the machine that made it, and the scope `admin` includes the others. `/metrics` also answers the
 scope `view`, and any client on its own machine until the pool has [users](users.md). [Figures](rules/page.md#without-a-sign-in) may need no key either.
 Percent-encode paths.
 
@@ -263,7 +263,7 @@ SCRAPE = """\
 scrape_configs:
   - job_name: ralnode
     scrape_interval: 30s
-    # Once the pool has users, or from another machine, Prometheus needs the key
+    # Once the pool has users, or from another machine, Prometheus needs the access key
     # that `ralnode key add prometheus --scope metrics --days 3650` prints:
     # authorization: {credentials_file: /etc/prometheus/ralnode-token}
     static_configs:

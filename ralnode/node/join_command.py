@@ -113,7 +113,7 @@ def command(
     """Then starts the node: as a service if ralnode is installed as one, otherwise in the foreground. The service also starts at
     every boot. The command waits up to ten seconds, and names the machines that the node has reached.
 
-    A node that is still empty and on its own leaves its users, keys and settings behind. If it has files or belongs to
+    A node that is still empty and on its own leaves its users, access keys and settings behind. If it has files or belongs to
     another pool, nothing is changed. While such a node runs, the command prints the steps for changing pools.
     The command also refuses while the node meets a clone of itself, and if the pool has encrypted disks but this node's
     folder is plain. `ralnode install --join` encrypts a new folder.

@@ -58,8 +58,8 @@ def test_each_uploads_shares_and_restores_and_no_user_finds_the_other(chromium, 
 
         own.click("header >> text=Manual")
         own.click("article >> text=Connecting your device")
-        own.click("aside >> text=Create a key")
-        own.wait_for_selector("h2:text('New key')")
+        own.click("aside >> text=Create an access key")
+        own.wait_for_selector("h2:text('New access key')")
 
         own.goto(file_url)
         own.click("main a[href^='/account/links']")

@@ -1,4 +1,4 @@
-"""The pool as a network drive and as a folder: litmus, rclone and the kernel over two real nodes."""
+"""The pool over WebDAV and as a folder: litmus, rclone and the kernel over two real nodes."""
 
 from __future__ import annotations
 

@@ -160,6 +160,17 @@ def test_the_manual_and_the_help_say_pool(page):
     assert re.findall(r"(?i).*(?<![/.\w])clusters?(?![-/.]?\w).*", page.read_text()) == []
 
 
+def test_webdav_is_not_called_a_network_drive():
+    """That word means SMB. "Map network drive" is a menu of Windows."""
+    plugin = ROOT / "plugins/gateways/ralnode_gateway_webdav"
+    texts = [path.read_text() for path in (DOCS / "webdav.md", *plugin.glob("*.py"))]
+    settings = (DOCS / "settings.md").read_text()
+    texts.append(settings.partition("## [gateway.webdav]")[2].partition("\n## ")[0])
+    for page in DOCS.rglob("*.md"):
+        texts.extend(re.findall(r"\[([^]]*)\]\([./]*webdav\.md", page.read_text()))
+    assert re.findall(r"(?i).*(?<!map )network\s+drive.*", "\n".join(texts)) == []
+
+
 def test_the_help_lists_commands_under_pool_and_offers_key_for_token(capsys):
     assert main(["--help"]) == 0
     shown = capsys.readouterr().out

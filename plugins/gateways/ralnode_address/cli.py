@@ -132,7 +132,7 @@ def run_lease(
 @https.callback(invoke_without_command=True)
 def show_https(ctx: typer.Context) -> None:
     """This is experimental. Each device must install the pool's root certificate once, and plain HTTP stays open for
-    the others. Without a command, this shows the root's fingerprint and the machines that have the key.
+    the others. Without a command, this shows the root's fingerprint and the machines that have the certificate key.
 
     \b
     Examples:
@@ -147,13 +147,14 @@ def show_https(ctx: typer.Context) -> None:
 def enable(
     ctx: typer.Context,
     machines: Annotated[
-        list[str] | None, typer.Argument(metavar="[NODE…]", help="The other machines that get the key, by name or id.")
+        list[str] | None,
+        typer.Argument(metavar="[NODE…]", help="The other machines that get the certificate key, by name or id."),
     ] = None,
     yes: Annotated[
-        bool, typer.Option("--yes", "-y", help="Give the key to the named machines without asking.")
+        bool, typer.Option("--yes", "-y", help="Give the certificate key to the named machines without asking.")
     ] = False,
 ) -> None:
-    """Turn HTTPS on, or give its key to further machines.
+    """Turn HTTPS on, or give the certificate key to further machines.
 
     Only machines with the key serve the pool's name from then on, and whoever has the key can pose as the pool. Without
     names, you are asked about each machine. Compare its id with the one that `ralnode address` shows on that machine.
@@ -179,7 +180,7 @@ def enable(
 
 @https.command("disable")
 def disable(ctx: typer.Context, yes: Yes = False) -> None:
-    """Turn HTTPS off, and delete its key on all machines.
+    """Turn HTTPS off, and delete the certificate key on all machines.
 
     \b
     Example:

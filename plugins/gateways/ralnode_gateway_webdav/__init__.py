@@ -1,5 +1,4 @@
-"""The plugin that serves the pool as a network drive over WebDAV (RFC 4918), for Finder, GNOME, KDE, Windows, phones,
-Kodi and rclone.
+"""The plugin that serves the pool over WebDAV (RFC 4918), for Finder, GNOME, KDE, Windows, phones, Kodi and rclone.
 
 Start reading at `app.py`, which passes each request to `read_methods.py` or `write_methods.py`.
 """
@@ -13,6 +12,4 @@ from ralnode_gateway_webdav.server import WebdavGateway
 
 @hookimpl
 def provide_gateway() -> Provider[Gateway]:
-    return Provider(
-        "webdav", WebdavGateway, WebdavOptions, "network drive (WebDAV) for file managers, phones, Kodi and rclone"
-    )
+    return Provider("webdav", WebdavGateway, WebdavOptions, "WebDAV for file managers, phones, Kodi and rclone")

@@ -139,7 +139,7 @@ class WebdavApp:
         except BrokenOffError:
             raise
         except Exception:
-            self._log.exception("a request to the network drive failed: %s %s", method, scope["path"][:200])
+            self._log.exception("a WebDAV request failed: %s %s", method, scope["path"][:200])
             return _text_response(500, "This is a bug of ralnode; the log of the node has more")
 
     async def _stored_path(self, call: Call) -> str:

@@ -32,7 +32,7 @@ def command(
     ctx: typer.Context,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
     purge_data: Annotated[
-        bool, typer.Option("--purge-data", help="Delete the data, keys and configuration too.")
+        bool, typer.Option("--purge-data", help="Delete the data, identities and configuration too.")
     ] = False,
     confirm: Annotated[
         str | None, typer.Option(metavar="NAME", help="This machine's name, to confirm --purge-data.")
@@ -41,9 +41,9 @@ def command(
         Path, typer.Option(metavar="FOLDER", parser=file_path, help="Uninstall from this folder, as in install.")
     ] = Path("/"),
 ) -> None:
-    """Stops the nodes on this machine and removes the program. --purge-data also deletes blocks, keys and configuration. It
-    first says how many files only this machine has, and asks for the machine's name. The user ralnode and the key of
-    encrypted disks are kept, since other disks may need them.
+    """Stops the nodes on this machine and removes the program. --purge-data also deletes the nodes' blocks, identities and
+    configuration. It first says how many files only this machine has, and asks for the machine's name. The user ralnode
+    and the disk key are kept, since other disks may need them.
 
     \b
     Examples:

@@ -86,7 +86,7 @@ def run_restic(
     ctx: typer.Context,
     arguments: Annotated[list[str], typer.Argument(metavar="ARGUMENT...", help="restic's command line, after `--`.")],
 ) -> None:
-    """Run restic with the repository, password and keys that the nightly copy uses.
+    """Run restic with the repository, password and provider's keys that the nightly copy uses.
 
     \b
     Example:

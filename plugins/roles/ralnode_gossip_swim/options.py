@@ -92,7 +92,7 @@ class SwimOptions:
     late_tick_seconds: float = 0.25
     """If a timer is late by more than this, the node considers itself slow and gives its peers more time to answer."""
     renew_pause_seconds: float = 30.0
-    """While another machine uses this node's key, the node waits this long between changes of its boot number."""
+    """While another machine uses this node's identity, the node waits this long between changes of its boot number."""
     packets_per_second_per_host: float = 500.0
     """The node accepts this many packets a second from one address, and drops the rest."""
     packets_burst_per_host: float = 1000.0

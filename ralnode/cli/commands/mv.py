@@ -29,14 +29,14 @@ def command(
         typer.Option("--erase-history", help="Erase the versions and the trash that would stay under the old name."),
     ] = False,
     leave_rights: Annotated[
-        bool, typer.Option("--leave-rights", help="Leave all rights, keys and shares with the old name.")
+        bool, typer.Option("--leave-rights", help="Leave all rights, access keys and shares with the old name.")
     ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say who would gain or lose access.")] = False,
     yes: Yes = False,
 ) -> None:
     """It takes its own settings along and inherits the others from its new folder. You are told if files get fewer copies.
 
-    Users' rights, keys and SMB shares follow a folder that stays in its parent and gets a name without history or rights.
+    Users' rights, access keys and SMB shares follow a folder that stays in its parent and gets a name without history or rights.
     Otherwise you are first told who gains and loses access. You must then confirm, except in a script.
 
     \b

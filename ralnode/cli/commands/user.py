@@ -49,7 +49,7 @@ def command(
 ) -> None:
     """A user signs in to the page and to WebDAV with one name and password, on any machine, and sees only their own
     folders. Repeat an option for several folders; / is the whole pool. `set` changes only what you name. Taking a right
-    away ends the user's sessions, and the keys and links that needed it. `reset` prints a link with which the user
+    away ends the user's sessions, and the access keys and links that needed it. `reset` prints a link with which the user
     chooses a new password. A password that is set or used after `ralnode smb enable` opens SMB too.
 
     \b

@@ -92,7 +92,7 @@ class NodeOptions:
     tls_certificate: Path | None = None
     """The certificate for every gateway or page whose own table names none."""
     tls_key: Path | None = None
-    """The certificate's private key. By default it is read from the certificate's file."""
+    """The certificate key. By default it is read from the certificate's file."""
     disk_timeout_seconds: float = limits.DISK_TIMEOUT_SECONDS
     """A disk that leaves one operation unanswered for this long counts as failed until it answers."""
     second_copy_wait_seconds: float = limits.SECOND_COPY_WAIT_SECONDS

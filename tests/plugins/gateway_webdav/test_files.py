@@ -1,4 +1,4 @@
-"""Files through a network drive: what players, phones, editors and sync programs do with them."""
+"""Files through WebDAV: what players, phones, editors and sync programs do with them."""
 
 import asyncio
 import hashlib

@@ -109,7 +109,7 @@ async def test_bad_documents_are_refused(drive: Drive, body: bytes) -> None:
 
 
 async def test_a_folder_is_explained_to_people(drive: Drive) -> None:
-    assert b"network drive" in (await drive.ask("GET", "/")).body
+    assert b"serves WebDAV" in (await drive.ask("GET", "/")).body
 
 
 async def test_answers_are_xml_whatever_the_names(drive: Drive) -> None:

@@ -1,4 +1,4 @@
-"""The network drive on a real socket, over a tree in memory."""
+"""The WebDAV gateway on a real socket, over a tree in memory."""
 
 import asyncio
 import base64

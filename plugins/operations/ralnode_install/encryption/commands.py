@@ -64,7 +64,7 @@ class Unlocked:
 
 
 def show_key(ctx: typer.Context) -> None:
-    """Show the key of this machine's encrypted disks.
+    """Show this machine's disk key.
 
     Write it on paper. With the paper, you can read these disks on any other system.
 
@@ -108,8 +108,8 @@ def unlock(
 ) -> None:
     """Unlock encrypted disks whose key file is lost.
 
-    Asks for the key, saves it if this machine has no key file, and starts the disks' nodes. Without a terminal, it reads
-    the key from standard input.
+    Asks for the disk key, saves it if this machine has no key file, and starts the disks' nodes. Without a terminal, it
+    reads the key from standard input.
 
     \b
     Examples:

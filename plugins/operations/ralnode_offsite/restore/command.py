@@ -42,13 +42,15 @@ def restore(
         str | None, typer.Option(metavar="ID", help="Take the files from this snapshot, not the newest complete one.")
     ] = None,
     folder: Annotated[
-        str | None, typer.Option(metavar="PATH", help="Restore only this folder or file, and no users or keys.")
+        str | None, typer.Option(metavar="PATH", help="Restore only this folder or file, and no users or access keys.")
     ] = None,
     merge: Annotated[bool, typer.Option("--merge", help="Keep the pool's files, and add the missing ones.")] = False,
     overwrite: Annotated[
         bool, typer.Option("--overwrite", help="Also replace the files, settings and users that differ.")
     ] = False,
-    no_users: Annotated[bool, typer.Option("--no-users", help="Restore no users, keys or notifications.")] = False,
+    no_users: Annotated[
+        bool, typer.Option("--no-users", help="Restore no users, access keys or notifications.")
+    ] = False,
     untagged: Annotated[
         bool,
         typer.Option("--untagged", help="Treat the snapshots that name no pool as a lost pool, and restore it."),
