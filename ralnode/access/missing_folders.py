@@ -12,7 +12,7 @@ from typing import Final
 from ralnode.api import RalnodeError
 from ralnode.api.access import User
 from ralnode.engine.pool_view import PoolView
-from ralnode.namespace.model.rows import Kind, folders_above
+from ralnode.namespace.model.folders import imported_folder_above
 from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
@@ -66,4 +66,4 @@ def _may_be_folder(txn: ReadTransaction, path: str) -> bool:
     """Tell whether a path is a folder, or lies in an imported one, whose content the table does not list."""
     if (entry := txn.stat(path)) is not None:
         return entry.is_folder
-    return Kind.DAG in map(txn.table.kind_at, folders_above(path))
+    return imported_folder_above(txn.table, path) is not None

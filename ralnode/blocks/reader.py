@@ -481,12 +481,3 @@ def nothing_kept_error(past: PastState) -> NotFoundError:
     """Return the error for a path that has nothing to show at a time."""
     advice = f"See its versions: ralnode log {path_argument(past.path)}"
     return NotFoundError(". ".join([f"nothing is kept of {past.path!r} from that time", *name_nearest(past), advice]))
-
-
-def imported_folder_above(txn: ReadTransaction, path: str) -> tuple[str, Root] | None:
-    """Return the path and root of the folder above this path that was added by its CID, or None if there is none."""
-    for folder in folders_above(path):
-        row = txn.table.shown_at(folder)
-        if row is not None and row.content.kind is Kind.DAG:
-            return folder, row.content.root
-    return None

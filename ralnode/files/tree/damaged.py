@@ -24,7 +24,7 @@ from ralnode.api.limits import KEYS_MAX, SNAPSHOT_PREFIX
 from ralnode.blocks.dag_index import bounds_of
 from ralnode.blocks.fallbacks import reference_of
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
-from ralnode.blocks.reader import Reader, imported_folder_above
+from ralnode.blocks.reader import Reader
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.errors import DagError
@@ -34,6 +34,7 @@ from ralnode.engine.blockmap.content_set import FILE_IN_SNAPSHOT
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.health.unreadable_contents import Damage
 from ralnode.engine.pool_view import PoolView
+from ralnode.namespace.model.folders import imported_folder_above
 from ralnode.namespace.query.by_content import ShownFile, shown_files
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
@@ -191,7 +192,7 @@ class DamageIndex:
         path = await self._reader.resolve(typed)
         if await self._db.read(partial(ReadTransaction.stat, path=path)) is not None:
             return path
-        if above := await self._db.read(partial(imported_folder_above, path=path)):
+        if above := await self._db.read(lambda txn: imported_folder_above(txn.table, path)):
             return above[0]
         raise await self._reader.not_found_error(typed)
 

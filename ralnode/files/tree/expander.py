@@ -14,7 +14,6 @@ from typing import Final
 
 from ralnode.api import RefusedError, Root
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
-from ralnode.blocks.reader import imported_folder_above
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
 from ralnode.dag.drive import Get, drive, stream
@@ -25,6 +24,7 @@ from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.files.ingest.publish import new_files
 from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
+from ralnode.namespace.model.folders import imported_folder_above
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path
 from ralnode.namespace.write.add_rules import NewFile
@@ -54,18 +54,18 @@ class DagExpander:
         Raise RefusedError if the folder has names that the pool does not allow, and UnavailableError if its blocks
         cannot be fetched. Nothing is changed then.
         """
+        # A mount asks when it reserves room for a file, and again when it commits.
         question = (path, self._namespace_db.change_count)
-        if (
-            question == self._last_path_without_import
-        ):  # a mount asks when it reserves room for a file, and again when it commits
+        if question == self._last_path_without_import:
             return False
-        found = await self._namespace_db.read(partial(imported_folder_above, path=path))
+        found = await self._namespace_db.read(lambda txn: imported_folder_above(txn.table, path))
         if found is None:
             self._last_path_without_import = question
             return False
         if must_exist and not await self.is_within(path):
             return False
-        folder, root = found
+        folder, row = found
+        root = row.content.root
         try:
             files = new_files([ingested async for ingested in _entries(root, self._get)])
         except DagError as error:
@@ -75,12 +75,12 @@ class DagExpander:
 
     async def is_within(self, path: str) -> bool:
         """Tell whether this path exists inside a folder that was added by its CID and is not expanded yet."""
-        found = await self._namespace_db.read(partial(imported_folder_above, path=path))
+        found = await self._namespace_db.read(lambda txn: imported_folder_above(txn.table, path))
         if found is None:
             return False
-        folder, root = found
+        folder, row = found
         try:
-            await drive(resolve(root, dag_path(path[len(folder) + 1 :])), self._get)
+            await drive(resolve(row.content.root, dag_path(path[len(folder) + 1 :])), self._get)
         except DagError:
             return False
         return True

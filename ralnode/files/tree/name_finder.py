@@ -15,11 +15,12 @@ from ralnode.api.finding import FolderSize, FoundPage, Search, UsagePage
 from ralnode.api.past import EXAMPLE_PATHS_MAX, Moment, PastState
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import ListingLine
-from ralnode.blocks.reader import imported_folder_above, nothing_kept_error
+from ralnode.blocks.reader import nothing_kept_error
 from ralnode.dag import cid
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model import folder_quotas
+from ralnode.namespace.model.folders import imported_folder_above
 from ralnode.namespace.model.rows import NEVER, Kind, decode_facts
 from ralnode.namespace.query import paged_walk, totals
 from ralnode.namespace.query.moments import FollowedPast
@@ -121,7 +122,7 @@ class NameFinder:
         raise nothing_kept_error(past)
 
     async def _missing(self, path: str) -> NotFoundError | RefusedError:
-        if above := await self._namespace.read(partial(imported_folder_above, path=path)):
+        if above := await self._namespace.read(lambda txn: imported_folder_above(txn.table, path)):
             return RefusedError(
                 f"{above[0]!r} came by its CID, so the names in it cannot be searched or counted. "
                 f"List them with: ralnode ls {path_argument(path)}"

@@ -16,11 +16,11 @@ from ralnode.api import NotFoundError, Reading, UsageError
 from ralnode.api.finding import FolderSize, FoundPage, Search
 from ralnode.api.past import EXAMPLE_PATHS_MAX
 from ralnode.api.tree_answers import BroughtBackAnswer
-from ralnode.blocks.reader import imported_folder_above
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.history import RENAME_ADVICE, restore_answer
 from ralnode.files.tree.name_finder import find_page, make_cursor, parse_cursor
 from ralnode.files.tree.replacement_guard import refuse_unreadable
+from ralnode.namespace.model.folders import imported_folder_above
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query import totals
 from ralnode.namespace.query.paged_walk import Walk
@@ -105,9 +105,9 @@ class SnapshotPath:
 
     async def open(self) -> Reading:
         reader, hidden_path = self.namespace.reader, self.snapshot.copy_of(self.path)
-        if imported := await self.namespace.read(lambda txn: imported_folder_above(txn, hidden_path)):
-            folder, root = imported
-            return await reader.dag(root, hidden_path[len(folder) + 1 :], self.path, searches_caches=True)
+        if imported := await self.namespace.read(lambda txn: imported_folder_above(txn.table, hidden_path)):
+            folder, row = imported
+            return await reader.dag(row.content.root, hidden_path[len(folder) + 1 :], self.path, searches_caches=True)
         files = await self._files()
         return await reader.open_past(files.rows, files.past)
 

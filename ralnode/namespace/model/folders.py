@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import Facts, UsageError
-from ralnode.namespace.model.rows import Kind, Row, decode_facts, encode_facts
+from ralnode.namespace.model.rows import Kind, Row, decode_facts, encode_facts, folders_above
 from ralnode.namespace.model.table import Table
 
 _IMPLIED: Final = {"folder": "implied"}
@@ -82,3 +82,12 @@ def has_content(table: Table, folder: str) -> bool:
 def is_vacant(table: Table, folder: str, row: Row | None) -> bool:
     """Tell whether nothing but implied folders is at and below a path."""
     return bool(folder) and is_implied(row) and not has_content(table, folder)
+
+
+def imported_folder_above(table: Table, path: str) -> tuple[str, Row] | None:
+    """Return the path and the row of the folder above this path that was added by its CID, or None if there is none."""
+    for folder in folders_above(path):
+        row = table.shown_at(folder)
+        if row is not None and row.content.kind is Kind.DAG:
+            return folder, row
+    return None

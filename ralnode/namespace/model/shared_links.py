@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Final
 from ralnode.api import Facts, NotFoundError, RefusedError
 from ralnode.api.access import FULL_CONTROL, Grant
 from ralnode.namespace.model.encodings import LINK_MOVES, LINKS
+from ralnode.namespace.model.folders import imported_folder_above
 from ralnode.namespace.model.rows import (
     Content,
     Dot,
@@ -36,7 +37,6 @@ from ralnode.namespace.model.rows import (
     check_path,
     decode_facts,
     encode_facts,
-    folders_above,
     split,
 )
 from ralnode.namespace.model.table import COLUMNS, SUBTREE, Table
@@ -305,8 +305,7 @@ def is_shared_row(link: SharedLink, row: Row) -> bool:
 def _find(txn: ReadTransaction, path: str) -> LinkTarget | None:
     if (entry := txn.stat(path)) is not None:
         return LinkTarget(entry)
-    for folder in folders_above(path):
-        row = txn.table.shown_at(folder)
-        if row is not None and row.content.kind is Kind.DAG:
-            return LinkTarget(DirEntry(folder, row), path[len(folder) + 1 :])
+    if imported := imported_folder_above(txn.table, path):
+        folder, row = imported
+        return LinkTarget(DirEntry(folder, row), path[len(folder) + 1 :])
     return None

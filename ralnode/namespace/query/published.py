@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator, Set
 
 from ralnode.api import Root
 from ralnode.namespace.model.encodings import SNAPSHOT_ROW
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above
+from ralnode.namespace.model.folders import imported_folder_above
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts
 from ralnode.namespace.model.table import Table
 from ralnode.util.folders import joined
 
@@ -29,7 +30,7 @@ def has_row_with_content(table: Table, root: Root) -> bool:
 
 def may_exist(table: Table, path: str) -> bool:
     """Tell whether a path exists, or lies in a folder that the pool holds as a single DAG."""
-    return table.exists(path) or any(table.kind_at(each) is Kind.DAG for each in folders_above(path))
+    return table.exists(path) or imported_folder_above(table, path) is not None
 
 
 def dropped_versions(table: Table, versions: Iterable[Dot]) -> set[Dot]:

@@ -20,11 +20,12 @@ from ralnode.namespace.model import spelling
 from ralnode.namespace.model.access_keys import delete_disallowed_keys, is_allowed, keys_in
 from ralnode.namespace.model.encodings import KEYS, USERS
 from ralnode.namespace.model.moved_rights import move_row, rows_in_force
-from ralnode.namespace.model.rows import Kind, check_path, decode_facts, folders_above, split
+from ralnode.namespace.model.rows import Kind, check_path, decode_facts, split
 from ralnode.namespace.model.shared_links import delete_disallowed_links
 from ralnode.namespace.model.shares import shares_in, write_share
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.users import check_unambiguous, right_row_name, users_in
+from ralnode.namespace.query.published import may_exist
 from ralnode.namespace.renames.records import Followers as Followers
 from ralnode.namespace.renames.records import moves_in, present_paths
 from ralnode.util.folders import is_within, moved_path
@@ -183,7 +184,7 @@ def _changes(table: Table, grantees: Sequence[Grantee], old: str, new: str) -> l
         AccessChange(grantee, path, before, after)
         for grantee in grantees
         for path, before, after in _differences(grantee.grant, old, new)
-        if table.exists(path) or Kind.DAG in map(table.kind_at, folders_above(path))
+        if may_exist(table, path)
     ]
 
 

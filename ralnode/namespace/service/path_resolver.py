@@ -17,7 +17,7 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.path import next_link, split_path
 from ralnode.namespace.model import spelling
 from ralnode.namespace.model.encodings import SNAPSHOT, USERS
-from ralnode.namespace.model.rows import Kind, folders_above
+from ralnode.namespace.model.folders import imported_folder_above
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.util.filenames import FORBIDDEN_IN_NAMES, unescape_name
@@ -66,11 +66,11 @@ def _resolve_in_table(reading: ReadTransaction, path: str, with_trash: bool) -> 
     remaining path instead.
     """
     path = spelling.resolve(reading.table, path, with_trash=with_trash)
-    for folder in () if FORBIDDEN_IN_NAMES.search(path) else folders_above(path):
-        row = reading.table.shown_at(folder)
-        if row is not None and row.content.kind is Kind.DAG:
-            return folder, row.content.root, path[len(folder) + 1 :]
-    return path, b"", ""
+    imported = None if FORBIDDEN_IN_NAMES.search(path) else imported_folder_above(reading.table, path)
+    if imported is None:
+        return path, b"", ""
+    folder, row = imported
+    return folder, row.content.root, path[len(folder) + 1 :]
 
 
 async def _links(folder: Root, names: set[str], get: Get) -> list[tuple[str, Root]]:

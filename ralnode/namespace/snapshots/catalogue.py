@@ -19,9 +19,10 @@ from ralnode.api import Facts, RefusedError
 from ralnode.api.past import PastState
 from ralnode.namespace.model.encodings import SNAPSHOT
 from ralnode.namespace.model.folders import IMPLIED
-from ralnode.namespace.model.rows import Kind, Row, decode_facts, encode_facts, entry_of, folders_above
+from ralnode.namespace.model.rows import Row, decode_facts, encode_facts, entry_of, folders_above
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.query.by_content import ShownFile
+from ralnode.namespace.query.published import may_exist
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.views import View
 from ralnode.namespace.renames.records import moves_in
@@ -195,8 +196,7 @@ def _holds(table: Table, hidden_path: str) -> bool:
     row = table.shown_at(hidden_path)
     if row is not None:
         return row.facts != ERASED
-    may_be_in_dag = any(table.kind_at(folder) is Kind.DAG for folder in folders_above(hidden_path))
-    return may_be_in_dag or table.has_below(hidden_path)
+    return may_exist(table, hidden_path)
 
 
 def copies_within(table: Table, snapshot: Snapshot, path: str) -> list[Row]:
