@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.rows import NEVER, Row
 from ralnode.namespace.model.table import Table, within
+from ralnode.util.folders import joined
 
 
 def has_history(table: Table, path: str) -> bool:
@@ -46,3 +49,23 @@ def part_of_each_spill(table: Table) -> list[Row]:
     """Return one live row from each hidden folder that holds the parts of an unfinished write (files/write/spill.py)."""
     where = "r.parent > :first AND r.parent < :end AND r.parent GLOB :pattern AND r.shown IS NOT NULL GROUP BY r.parent"
     return list(table.rows(where, first=HIDDEN, end=f"{HIDDEN}g", pattern=f"{HIDDEN}{'[0-9a-f]' * 16}*"))
+
+
+def scan_subfolders(table: Table, folder: str, rows: str = "FROM rows WHERE true", start: str = "") -> Iterator[str]:
+    """Yield one or two relative paths for each subfolder that has some of these `rows` below it, from `start` on.
+
+    They are the subfolder's own name if rows lie directly in it, and the first deeper folder that has rows. The order
+    is that of the index, and each path costs one lookup.
+    """
+    prefix = joined(folder, "")
+    query = f"SELECT parent {rows} AND parent >= ? AND parent < ? ORDER BY parent LIMIT 1"
+    lower_bound = prefix + (start or "\x01")
+    upper_bound = f"{folder}0" if folder else b""  # "0" comes after "/", and SQLite sorts bytes after all text
+    while found := table.db.execute(query, (lower_bound, upper_bound)).fetchone():
+        relative = found[0].removeprefix(prefix)
+        yield relative
+        name, slash, _ = relative.partition("/")
+        if slash:
+            lower_bound = prefix + name + "0"  # skip everything below the subfolder
+        else:
+            lower_bound = prefix + name + "\x01"  # skip only this parent, since `a-b` comes between `a` and `a/c`

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ralnode.namespace.model.rows import Kind, Row, split
+from ralnode.namespace.model.rows import Kind, Row, entry_of, split
 from ralnode.namespace.model.table import SUBTREE, Table
+from ralnode.namespace.query.by_path import scan_subfolders
 
 _KEPT_THEN: Final = (
     f"r.born <= :time AND r.ended > :time AND (+r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
@@ -35,12 +36,7 @@ def later_folder_row(table: Table, path: str, time_ms: int) -> Row | None:
 
 def subfolder_names(table: Table, folder: str) -> Iterator[str]:
     """Yield the names of the subfolders that have any live or ended row below them, some of them twice."""
-    prefix = f"{folder}/" if folder else ""
-    at, query = prefix + "\x01", "SELECT parent FROM rows WHERE parent >= ? ORDER BY parent LIMIT 1"
-    while (found := table.db.execute(query, (at,)).fetchone()) and found[0].startswith(prefix):
-        name = found[0][len(prefix) :].partition("/")[0]
-        yield name
-        at = prefix + name + ("\x01" if found[0] == prefix + name else "0")  # `a-b` comes between `a` and `a/c`
+    return map(entry_of, scan_subfolders(table, folder))
 
 
 def had_content(table: Table, folder: str, time_ms: int) -> bool:

@@ -22,6 +22,7 @@ from ralnode.namespace.model.folders import IMPLIED, is_implied
 from ralnode.namespace.model.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, shown, split
 from ralnode.namespace.model.table import BELOW, COLUMNS, EVERYWHERE, Table
 from ralnode.namespace.model.trash import TRASH_ONLY
+from ralnode.namespace.query.by_path import scan_subfolders
 from ralnode.namespace.query.deleted_files import DeletedFile, deleted_files, group_deletions
 from ralnode.namespace.query.deleted_folders import empty_folders
 from ralnode.namespace.query.trash_summary import Deleted, list_deleted
@@ -173,27 +174,9 @@ class ReadTransaction:
                 yield convert(self.table, prefix + row[-1], row)
 
     def _folders(self, folder: str, start: str) -> Generator[DirEntry]:
-        """Yield the nonempty subfolders in the order of their names, some of them twice. Each costs one index
-        lookup.
-        """
-        upper_bound: list[str] = []
-        if folder:
-            condition = "parent >= ? AND parent < ?"
-            upper_bound.append(f"{folder}0")  # "0" comes after "/"
-        else:
-            condition = "parent >= ? AND parent != ''"
-        query = f"SELECT parent FROM rows WHERE shown IS NOT NULL AND {condition} ORDER BY parent LIMIT 1"
-        prefix = joined(folder, "")
-        lower_bound = prefix + start
-        while found := self.table.db.execute(query, (lower_bound, *upper_bound)).fetchone():
-            (parent,) = found
-            name = parent[len(prefix) :].partition("/")[0]
-            subfolder = prefix + name
-            yield DirEntry(subfolder, None)
-            if parent == subfolder:
-                lower_bound = subfolder + "\x01"  # skip only this parent, since `a-b` comes between `a` and `a/c`
-            else:
-                lower_bound = subfolder + "0"  # skip everything below the subfolder
+        """Yield the nonempty subfolders in the order of their names, some of them twice."""
+        for relative in scan_subfolders(self.table, folder, "FROM rows WHERE shown IS NOT NULL", start):
+            yield DirEntry(joined(folder, entry_of(relative)), None)
 
     # --- time -------------------------------------------------------------------------------------------------------
 

@@ -17,6 +17,7 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode.namespace.model.hide_markers import DELETION, END, VERSION, hidden_parts, is_hidden_sql, original_of
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row
 from ralnode.namespace.model.table import Table
+from ralnode.namespace.query.by_path import scan_subfolders
 from ralnode.namespace.retention.path_versions import last_ended, latest_ended
 from ralnode.util.folders import joined
 
@@ -171,22 +172,13 @@ def _folders(table: Table, folder: str, start: str) -> Iterator[str]:
     """Yield `name/` for each subfolder with kept files, in order. The index has `a` before `a-b`, but `a/` sorts after
     `a-b/`, so each folder is held back until the scan has passed its place.
     """
-    prefix = joined(folder, "")
-    held_back = _folders_before_scan(table, prefix, start)
-    query = f"SELECT parent {_KEPT} AND parent >= ? AND parent < ? ORDER BY parent LIMIT 1"
-    lower_bound = prefix + (start or "\x01")
-    upper_bound = f"{folder}0" if folder else b""  # "0" comes after "/", and SQLite sorts bytes after all text
-    while found := table.db.execute(query, (lower_bound, upper_bound)).fetchone():
-        (parent,) = found
-        name, slash, _ = parent[len(prefix) :].partition("/")
+    held_back = _folders_before_scan(table, joined(folder, ""), start)
+    for relative in scan_subfolders(table, folder, _KEPT, start):
+        name, slash, _ = relative.partition("/")
         passed = sorted(each for each in held_back if each < name + slash)
         yield from passed
         held_back.difference_update(passed)
         held_back.add(f"{name}/")
-        if slash:
-            lower_bound = prefix + name + "0"  # skip everything below the subfolder
-        else:
-            lower_bound = prefix + name + "\x01"  # skip only this parent, since `a-b` comes between `a` and `a/c`
     yield from sorted(held_back)
 
 
