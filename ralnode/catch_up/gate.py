@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Set
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from itertools import compress
 from typing import Final
 
 from ralnode.api import NodeId, RalnodeError, UnavailableError
@@ -17,7 +18,7 @@ from ralnode.catch_up import states
 from ralnode.catch_up.attempt import RETRY_SECONDS, Attempt, NodeParts
 from ralnode.catch_up.last_contact import LastContact
 from ralnode.catch_up.members import is_on_this_machine, storing_members
-from ralnode.catch_up.roll_call import Presence, ask_presence
+from ralnode.catch_up.roll_call import stays_on
 from ralnode.catch_up.states import Reason, State
 from ralnode.catch_up.summary import Summary
 from ralnode.core.clock import clock, seconds_since_boot
@@ -200,11 +201,11 @@ class CatchUp:
             await next_tick(_REVIEW_SECONDS)
             self.renew_contact()
 
-    def renew_contact(self, roll_call: Mapping[NodeId, Presence] | None = None) -> None:
-        """Record which storing peers are online now."""
+    def renew_contact(self, staying_on: Set[NodeId] | None = None) -> None:
+        """Record which storing peers are online now. `LastContact.renew` explains `staying_on`."""
         self._review()
         running_ms = round(1000 * self._running_seconds())
-        self.contact.renew(max(0, clock().unix_ms), running_ms - self._renewed_at_ms, roll_call)
+        self.contact.renew(max(0, clock().unix_ms), running_ms - self._renewed_at_ms, staying_on)
         self._renewed_at_ms = running_ms
 
     def announce_stop(self) -> None:
@@ -215,12 +216,12 @@ class CatchUp:
         """Ask which other machines stay on, and queue the final record of the last contact."""
         self._review()
         peers = list(filter(self._is_other_storing_machine, self._online))
-        presences = [Presence.STAYS_ON] * len(peers)
+        answers = [True] * len(peers)
         try:
-            questions = [ask_presence(self._parts.transport, self._engine.peer(peer)) for peer in peers]
-            presences = await asyncio.gather(*questions)
+            questions = [stays_on(self._parts.transport, self._engine.peer(peer)) for peer in peers]
+            answers = await asyncio.gather(*questions)
         finally:  # the record must be made even if this step runs out of time
-            self.renew_contact(dict(zip(peers, presences, strict=True)))
+            self.renew_contact(set(compress(peers, answers)))
 
     def _review(self) -> None:
         """Begin the attempts that a pause or a peer's appearance since the previous review calls for."""

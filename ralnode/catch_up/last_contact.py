@@ -17,7 +17,6 @@ from typing import Any, Final
 
 from ralnode.api import Liveness, NodeId
 from ralnode.catch_up.members import is_on_this_machine, storing_members
-from ralnode.catch_up.roll_call import Presence
 from ralnode.catch_up.summary import UNIX_MS_MAX, Summary
 from ralnode.engine.events import SaveState
 from ralnode.engine.pool_view import PoolView
@@ -130,10 +129,10 @@ class LastContact:
             self.absence.inherit(newly_unheard)
             self.unix_ms = min(self.unix_ms or UNIX_MS_MAX, summary.last_contact_unix_ms)
 
-    def renew(self, unix_ms: int, ran_ms: int, roll_call: Mapping[NodeId, Presence] | None = None) -> None:
+    def renew(self, unix_ms: int, ran_ms: int, staying_on: Set[NodeId] | None = None) -> None:
         """Record the peers that are running or unheard now. `ran_ms` is the node's running time since the previous call.
 
-        A node that is stopped in order passes its `roll_call`, which makes the record final.
+        A node that is stopped in order passes the peers that are `staying_on`, which makes the record final.
         """
         if self._has_stopped:
             return
@@ -149,16 +148,11 @@ class LastContact:
         if not unheard:
             self.unix_ms = unix_ms
         self.absence.advance(self._on_other_machines(unheard), unix_ms, ran_ms)
-        if roll_call is not None:
-            self._note_stop(roll_call)
+        if staying_on is not None:
+            self._has_stopped = True
+            self.absence.stayed_on |= staying_on
         if peers != self._saved_peers or (peers and self._is_save_due()):
             self._save_record(peers)
-
-    def _note_stop(self, roll_call: Mapping[NodeId, Presence]) -> None:
-        self._has_stopped = True
-        for peer, presence in roll_call.items():
-            if presence is Presence.STAYS_ON:
-                self.absence.stayed_on |= {peer}
 
     def _is_save_due(self) -> bool:
         if self._has_stopped or self.absence.encode() != self._saved_absence:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from enum import Enum, auto
 from typing import Final
 
 from ralnode.api import Peer, Transport
@@ -17,24 +16,14 @@ _ANSWER_SECONDS: Final = 0.3
 """The wait for each of the two questions. Together they must fit into `GOODBYE_SECONDS`."""
 
 
-class Presence(Enum):
-    """What a peer is doing while this node stops."""
-
-    STAYS_ON = auto()
-    IS_STOPPING = auto()
-    HAS_STOPPED = auto()
-
-
-async def ask_presence(transport: Transport, peer: Peer) -> Presence:
+async def stays_on(transport: Transport, peer: Peer) -> bool:
     """Ask a peer that gossip shows as online. A silent peer stays on, since this machine's network may have gone first."""
     with suppress(TimeoutError):
         async with asyncio.timeout(_ANSWER_SECONDS):
             summary = await request_summary(transport, peer)
         if summary is not None:
-            return Presence.IS_STOPPING if summary.is_stopping else Presence.STAYS_ON
-    if await _is_port_closed(peer):
-        return Presence.HAS_STOPPED
-    return Presence.STAYS_ON
+            return not summary.is_stopping
+    return not await _is_port_closed(peer)
 
 
 async def _is_port_closed(peer: Peer) -> bool:
