@@ -72,6 +72,11 @@ class VersionVector(Mapping[bytes, int]):
     def counters(self, writer: bytes) -> Counters:
         return self._buckets[_bucket_index(writer)].get(writer, UNSEEN)
 
+    def has_seen(self, dot: tuple[bytes, int]) -> bool:
+        """Tell whether this vector covers a dot, which is a writer and one of its numbers."""
+        writer, number = dot
+        return number <= self.counters(writer).seen
+
     def __getitem__(self, writer: bytes) -> int:
         return self._buckets[_bucket_index(writer)][writer].seen
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from ralnode.namespace.model.encodings import ENDED_PLAINLY
-from ralnode.namespace.model.rows import NEVER, Dot, Row, folders_above
+from ralnode.namespace.model.rows import NEVER, Row, folders_above
 from ralnode.namespace.model.table import within
 from ralnode.namespace.renames.bookmarks import move_bookmarks
 from ralnode.namespace.renames.late_deletions import LateDeletions
@@ -31,7 +31,7 @@ class LateChanges:
         """`vector` is this node's version vector before the merge, and `rows` include the delta's records."""
         self._batch = batch
         self._table = batch.table
-        self._vector = vector
+        self._was_known = vector.has_seen
         self._clock_before_ms: int = batch.table.value("clock")
         by_id = {row.id: move_in(row) for row in rows if not self._was_known(row.id)}
         self._moves = Moves(filter(None, by_id.values()))
@@ -62,9 +62,6 @@ class LateChanges:
         if path == row.path or not self._table.exists(path):
             return False
         return any(each.has_content(row.content, row.facts) for each in self._table.ever_at(path))
-
-    def _was_known(self, row: Dot) -> bool:
-        return row.number <= self._vector.counters(row.writer).seen
 
     def _choose_heard(self) -> list[Move]:
         heard: list[Move] = []

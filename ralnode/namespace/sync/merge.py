@@ -176,7 +176,7 @@ class _Merge:
         return self._delta.remaining
 
     def _is_known(self, row: Dot) -> bool:
-        return row.number <= self._vector.counters(row.writer).seen
+        return self._vector.has_seen(row)
 
     def _touch_known(self, where: str, values: Mapping[str, Any]) -> None:
         """Report the contents of the matching rows to the engine, except for rows that this merge has inserted and so

@@ -12,14 +12,15 @@ one deletion or none, as it would without the amendment.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from ralnode.namespace.integrity import repair_state
 from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.encodings import BLANK, end_earlier, until_offset_ms
-from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer
+from ralnode.namespace.model.rows import NEVER, Kind, Row
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.vectors.version_vector import VersionVector
 
 
 class _Outdated(NamedTuple):
@@ -34,7 +35,7 @@ class _Outdated(NamedTuple):
 class OutdatedAmendments:
     """The outdated amendments of one merge. Create this before the merge changes anything, and call `settle` after it."""
 
-    def __init__(self, batch: WriteBatch, vector: Mapping[Writer, int], coming: Iterable[Row]) -> None:
+    def __init__(self, batch: WriteBatch, vector: VersionVector, coming: Iterable[Row]) -> None:
         self._batch = batch
         self._table = batch.table
         self._vector = vector
@@ -43,15 +44,12 @@ class OutdatedAmendments:
         may_lack_rows = repair_state.has_gaps(self._table) or self._table.value(repair_state.WANTED)
         if vector and not may_lack_rows:
             for row in coming:
-                if row.ended == NEVER and not self._has_seen(row.id):
+                if row.ended == NEVER and not self._vector.has_seen(row.id):
                     self._examine(row)
-
-    def _has_seen(self, dot: Dot) -> bool:
-        return dot.number <= self._vector.get(dot.writer, 0)
 
     def _examine(self, row: Row) -> None:
         origins = origins_of(row)
-        if not (origins and all(map(self._has_seen, origins))):
+        if not (origins and all(map(self._vector.has_seen, origins))):
             return
         if row.content.kind is Kind.LINK:
             self._link_paths.add(row.path)

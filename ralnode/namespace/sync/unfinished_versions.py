@@ -8,12 +8,12 @@ follow. The test compares version vectors, and never the clocks of two machines.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Final
 
 from ralnode.namespace.model.amendments import origins_of
 from ralnode.namespace.model.mount_marks import UNFINISHED, is_unfinished, mark_of
-from ralnode.namespace.model.rows import NEVER, Dot, Row, Writer
+from ralnode.namespace.model.rows import NEVER, Row
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.vectors.version_vector import VersionVector
 
@@ -28,7 +28,7 @@ class UnfinishedVersions:
         self._table = batch.table
         self._mine = mine
         self._theirs = theirs
-        self._versions = [row for row in coming if is_unfinished(row) and not _has_seen(mine, row.id)]
+        self._versions = [row for row in coming if is_unfinished(row) and not mine.has_seen(row.id)]
         for writer in mine.ahead_of(theirs):
             values = {"writer": self._table.local_id_of(writer), "seen": theirs.get(writer, 0)}
             self._versions += self._table.rows(_MARKED_AFTER, mark=UNFINISHED.encode(), **values)
@@ -67,14 +67,14 @@ class UnfinishedVersions:
         return len(named) > 1 and version == latest and all(row in yielding for row in named)
 
     def _must_yield(self, version: Row) -> bool:
-        is_mine = _has_seen(self._mine, version.id)
+        is_mine = self._mine.has_seen(version.id)
         vector = self._mine if is_mine else self._theirs
         others = [row for row in self._table.ever_at(version.path) if row.id != version.id]
         named = [row for row in others if _has_name(row)]
         if any(row.twin_key == version.twin_key for row in named):
             return False
         # A change of attributes counts only if its content is new too. Otherwise it yields to every edit.
-        rivals = [row for row in others if not all(_has_seen(vector, dot) for dot in origins_of(row) or {row.id})]
+        rivals = [row for row in others if not all(vector.has_seen(dot) for dot in origins_of(row) or {row.id})]
         if named:  # of two unfinished versions, the one that is finished first gets the name
             return not all(map(is_unfinished, rivals))
         if not is_mine and version.path in self._named_before:
@@ -84,15 +84,11 @@ class UnfinishedVersions:
 
     def _has_base_expired(self, version: Row, others: list[Row], ends_ms: list[int]) -> bool:
         """Tell whether the last row that both sides know was replaced by a version's save, but dropped by the other side."""
-        common = [row for row in others if _has_seen(self._mine, row.id) and _has_seen(self._theirs, row.id)]
+        common = [row for row in others if self._mine.has_seen(row.id) and self._theirs.has_seen(row.id)]
         latest_birth_ms = max((row.born for row in common), default=0)
         mark = mark_of(version)
         save_ms = mark.save_ms if mark else version.born
         return any(ended_ms >= save_ms and ended_ms > latest_birth_ms for ended_ms in ends_ms)
-
-
-def _has_seen(vector: Mapping[Writer, int], dot: Dot) -> bool:
-    return dot.number <= vector.get(dot.writer, 0)
 
 
 def _has_name(row: Row) -> bool:

@@ -134,8 +134,7 @@ class AddWinsResolver:
         return revived
 
     def _follows_expired_removals(self, note: Row) -> bool:
-        is_unseen = note.id.number > self._sender_vector.get(note.id.writer, 0)
-        return is_unseen or note.born >= self._batch.rows.expired - DAY_MS
+        return not self._sender_vector.has_seen(note.id) or note.born >= self._batch.rows.expired - DAY_MS
 
     def _has_successor(self, row: Row, added_ms: int) -> bool:
         """Tell whether another version has had the path since the add. Copies made for the trash do not count.
