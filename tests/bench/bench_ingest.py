@@ -37,6 +37,7 @@ from ralnode_storage_sqlite.store import SqliteStorage
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
 from names.described import describe, root_of
+from pools.local_adds import add_path
 from stand_ins.lone_writes import lone_writes
 
 MIB = 1 << 20
@@ -73,7 +74,7 @@ async def add(
     between()
     watching = asyncio.create_task(watch.run())
     try:
-        added = await ingest.add_path(source, AddOptions(link=link))
+        added = await add_path(ingest, source, AddOptions(link=link))
         (listed,) = await index.list_blocks([await describe(store, root_of(added))])
         assert set(listed.held.tolist()) == {LINKED if link else CACHED}
     finally:

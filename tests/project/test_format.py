@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from disks.pulled_disks import Disks, Run, code, recover
 from pools.home_nodes import Home
+from pools.local_adds import add_path
 from samples.memory_dags import SMALL, file_of, folder_of
 
 from ralnode.api import Block, Facts
@@ -38,10 +39,10 @@ async def add(folder: Path, unfinished: Path, data: Path, home: Path) -> None:
         writing.put(row.path, row.content, encode_facts(Facts(1, etag="abc")))
 
     async with Home(home).node("attic", **{"node.data_dir": str(data)}) as node:
-        await node.publish(await node.ingest.add_path(folder, AddOptions(folder.name)))
+        await node.publish(await add_path(node.ingest, folder, AddOptions(folder.name)))
         await node.namespace_db.change(upload)
         await node.namespace_db.change(partial(add_snapshot, folder=folder.name, name="left-out", random_id="0" * 16))
-        await node.ingest.add_path(unfinished, AddOptions(unfinished.name))
+        await add_path(node.ingest, unfinished, AddOptions(unfinished.name))
 
 
 def tree(folder: Path) -> dict[str, bytes | str | None]:

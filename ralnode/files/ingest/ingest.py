@@ -54,7 +54,7 @@ from ralnode.localfs.dag_assembly import CHECKPOINT_BYTES, AssemblerOutput, DagA
 from ralnode.localfs.hashing import Hasher, changed_error
 from ralnode.localfs.measurement import Measurement
 from ralnode.localfs.model import FILE, IngestedFile, Item, Stamp
-from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan, stamp_of
+from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, stamp_of
 from ralnode.namespace.model.add_target import AddTarget
 from ralnode.namespace.model.rows import Content
 
@@ -143,19 +143,11 @@ class Ingest:
         """Stop the worker threads. Call this after the last add has ended or was cancelled."""
         self._threads.shutdown(wait=False, cancel_futures=True)
 
-    async def add_path(self, path: Path, options: AddOptions, report: Report = _silent) -> Added:
-        """Store a local file or folder, resuming an interrupted add of the same files.
-
-        Raise UsageError for bad options, NotFoundError for a missing path, LocalError if a file cannot be read or
-        changes meanwhile, and StorageFullError if the add does not fit.
-        """
-        _check(options)
-        top = await asyncio.to_thread(resolve, path)
-        items = await self._in_thread(lambda: list(scan(top, hidden=options.hidden)))
-        return await self.add_items(items, replace(options, name=options.name or _name_of(path, top)), report)
-
     async def add_items(self, items: Sequence[Item], options: AddOptions, report: Report = _silent) -> Added:
-        """Store scanned entries from this machine's disks, in any order. Raise the same errors as `add_path`."""
+        """Store scanned entries from this machine's disks, in any order, resuming an interrupted add of the same files.
+
+        Raise LocalError if a file cannot be read or changes meanwhile, and StorageFullError if the add does not fit.
+        """
         totals = await self._in_thread(partial(measure, items, options.profile))
         for reuse in (True, False):
             add = self._begin(options, totals, report)
@@ -499,9 +491,3 @@ def _check(options: AddOptions) -> None:
         ) from None
     if name_bytes > NAME_BYTES_MAX:
         raise UsageError(f"the name of a file or folder has at most {NAME_BYTES_MAX} bytes. Nothing was stored.")
-
-
-def _name_of(path: Path, top: Path) -> str:
-    """Return the name in the pool for the last part of what the user wrote."""
-    name = path.name if path.name not in ("", "..") else top.name
-    return pool_name(name) or "root"

@@ -34,14 +34,12 @@ class AddOptions:
     """The options of one add."""
 
     name: str = ""
-    """The name of the added file or folder within `to`. If it is empty, the last part of the source path is used."""
+    """The name of the added file or folder within `to`."""
     profile: Profile = V1_2025
     link: bool = False
     """Whether to add by reference: the store links to the user's file instead of copying it. This needs a profile with
     raw leaves.
     """
-    hidden: bool = False
-    """Whether to include entries whose name begins with a dot."""
     copies: int | None = None
     priority: int = 0
     """`copies` and `priority` are defaults for a new top-level name, in place of the node's. Settings that the user

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from pools.home_nodes import Home, add, know_each_other, whole
+from pools.local_adds import add_path
 from samples.memory_dags import MemoryDag, MemorySource, folder_of
 from waits import until
 
@@ -69,7 +70,7 @@ async def tree(node: Node) -> dict[str, bytes]:
 
 async def publish(node: Node, path: Path, **options: Any) -> Any:
     from_here = {"origin": f"{origin_prefix(node.engine.me)}{path}", **options}
-    return await node.publish(await node.ingest.add_path(path, AddOptions(**from_here)))
+    return await node.publish(await add_path(node.ingest, path, AddOptions(**from_here)))
 
 
 # --- adding -----------------------------------------------------------------------------------------------------------

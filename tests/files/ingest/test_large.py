@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from pools.home_nodes import Home, whole
+from pools.local_adds import add_path
 from waits import until
 
 from ralnode.api import ChangedError, Held, LocalError, OccupiedError, RefusedError, StorageFullError
@@ -478,7 +479,7 @@ async def test_an_add_follows_a_rename_on_another_machine(start_pool, tmp_path):
     await nas.api.tree.make_folder("up")
     await until(lambda: has(desk, "up"))
     options = await resolve_options(nas, AddQuery(name="new", to="up"))
-    added = await nas.ingest.add_path(tmp_path / "new", options)
+    added = await add_path(nas.ingest, tmp_path / "new", options)
     await desk.api.tree.rename("up", "down")
     await until(lambda: has(nas, "down"))
     assert (await nas.publish(added)).path == "down/new"

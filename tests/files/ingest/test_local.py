@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from harness.privileges import as_plain_user
 from names.described import leaves_of, root_of
+from pools.local_adds import add_path
 from samples.folder_dags import Tree, build_tree
 from stand_ins.memory_storage import MemoryStorage
 from waits import until, watching
@@ -61,7 +62,7 @@ async def test_file_becomes_the_dag_that_everybody_makes_of_it(
     file = tmp_path / "film.mkv"
     data = content("film", size)
     file.write_bytes(data)
-    added = await bench.ingest.add_path(file, AddOptions(profile=profile), bench.progress.append)
+    added = await add_path(bench.ingest, file, AddOptions(profile=profile), bench.progress.append)
     blocks: Blocks = {}
     built = build_file(blocks, data, profile)
     dag = run(enumerate_dag(built.cid), blocks.get)
@@ -76,7 +77,7 @@ async def test_file_becomes_the_dag_that_everybody_makes_of_it(
 @pytest.mark.parametrize("profile", PROFILES, ids=lambda profile: profile.name)
 async def test_folder_becomes_the_dag_that_everybody_makes_of_it(bench, tmp_path: Path, profile: Profile) -> None:
     write_tree(tmp_path / "tree", TREE)
-    added = await bench.ingest.add_path(tmp_path / "tree", AddOptions(profile=profile, copies=3, priority=7))
+    added = await add_path(bench.ingest, tmp_path / "tree", AddOptions(profile=profile, copies=3, priority=7))
     blocks: Blocks = {}
     built = build_tree(blocks, TREE, profile)
     assert root_of(added, profile) == built.cid
@@ -85,33 +86,19 @@ async def test_folder_becomes_the_dag_that_everybody_makes_of_it(bench, tmp_path
     assert await bench.held(added) == {Held.CACHED: added.leaf_count}
 
 
-async def test_hidden_files_come_in_only_when_asked(bench, tmp_path: Path) -> None:
-    tree = {"seen": b"1", ".hidden": b"2", ".git/config": b"3", "d/.x": b"4", "d/y": b"5"}
-    write_tree(tmp_path / "t", tree)
-    plain = await bench.ingest.add_path(tmp_path / "t", AddOptions())
-    assert root_of(plain) == build_tree({}, {"seen": b"1", "d/y": b"5"}).cid
-    everything = await bench.ingest.add_path(tmp_path / "t", AddOptions(hidden=True))
-    assert root_of(everything) == build_tree({}, tree).cid
-
-
-async def test_hidden_file_that_is_named_itself_is_added(bench, tmp_path: Path) -> None:
-    (tmp_path / ".profile").write_bytes(b"x")
-    assert (await bench.ingest.add_path(tmp_path / ".profile", AddOptions())).target.path == ".profile"
-
-
 async def test_link_that_is_named_is_followed_and_links_below_are_kept(bench, tmp_path: Path) -> None:
     write_tree(tmp_path / "real", {"x": b"x", "out@": b"/nowhere"})
     (tmp_path / "alias").symlink_to("real")
-    added = await bench.ingest.add_path(tmp_path / "alias", AddOptions())
+    added = await add_path(bench.ingest, tmp_path / "alias", AddOptions())
     assert root_of(added) == build_tree({}, {"x": b"x", "out@": b"/nowhere"}).cid
     assert added.target.path == "alias"
 
 
 async def test_name_may_be_given(bench, tmp_path: Path) -> None:
     (tmp_path / "x").write_bytes(b"x")
-    assert (await bench.ingest.add_path(tmp_path / "x", AddOptions(name="talks/1"))).target.path == "talks/1"
+    assert (await add_path(bench.ingest, tmp_path / "x", AddOptions(name="talks/1"))).target.path == "talks/1"
     with pytest.raises(UsageError, match="at most"):
-        await bench.ingest.add_path(tmp_path / "x", AddOptions(name="n" * 1025))
+        await add_path(bench.ingest, tmp_path / "x", AddOptions(name="n" * 1025))
 
 
 async def test_names_that_are_no_text_are_escaped(bench, tmp_path: Path) -> None:
@@ -119,23 +106,17 @@ async def test_names_that_are_no_text_are_escaped(bench, tmp_path: Path) -> None
     folder.mkdir()
     (folder / "\udcfe").touch()
     (folder / "good").touch()
-    added = await bench.ingest.add_path(folder, AddOptions())
+    added = await add_path(bench.ingest, folder, AddOptions())
     assert added.target.path == "odd%FF~214c1a9b"
     assert [ingested.item.path for ingested in added.files if ingested.built] == [(b"good",), (b"\xfe",)]
     with pytest.raises(UsageError, match="no text"):
-        await bench.ingest.add_path(tmp_path, AddOptions(name="\ud800"))
-
-
-async def test_folder_may_be_named_by_dots(bench, tmp_path: Path) -> None:
-    (tmp_path / "here" / "below").mkdir(parents=True)
-    added = await bench.ingest.add_path(tmp_path / "here" / "below" / "..", AddOptions())
-    assert added.target.path == "here"
+        await add_path(bench.ingest, tmp_path, AddOptions(name="\ud800"))
 
 
 @pytest.mark.slow
 async def test_progress_rises_to_the_total(bench, tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {f"f{number}": content(f"{number}", 7 * MIB) for number in range(9)})
-    await bench.ingest.add_path(tmp_path / "t", AddOptions(), bench.progress.append)
+    await add_path(bench.ingest, tmp_path / "t", AddOptions(), bench.progress.append)
     done = [each.bytes_done for each in bench.progress]
     assert done == sorted(done)
     assert len(done) > 3
@@ -145,17 +126,17 @@ async def test_progress_rises_to_the_total(bench, tmp_path: Path) -> None:
 
 async def test_what_is_there_already_is_not_stored_twice(bench, tmp_path: Path) -> None:
     (tmp_path / "x").write_bytes(content("x", 3 * MIB))
-    await bench.ingest.add_path(tmp_path / "x", AddOptions())
+    await add_path(bench.ingest, tmp_path / "x", AddOptions())
     used = bench.storage.usage().used_bytes
     (tmp_path / "y").write_bytes(content("x", 3 * MIB))
-    await bench.ingest.add_path(tmp_path / "y", AddOptions())
+    await add_path(bench.ingest, tmp_path / "y", AddOptions())
     assert bench.storage.usage().used_bytes == used
 
 
 async def test_no_reservation_or_checkpoint_is_left_after_an_add(bench, tmp_path: Path) -> None:
     write_tree(tmp_path / "tree", TREE)
     before = len(asyncio.all_tasks())
-    await bench.ingest.add_path(tmp_path / "tree", AddOptions())
+    await add_path(bench.ingest, tmp_path / "tree", AddOptions())
     assert bench.storage.usage().reserved_bytes == 0
     assert await bench.storage.load_state(b"ingest/") == {}
     assert len(asyncio.all_tasks()) == before
@@ -165,7 +146,7 @@ async def test_no_reservation_or_checkpoint_is_left_after_an_add(bench, tmp_path
 async def test_two_concurrent_adds_do_not_mix(bench, tmp_path: Path) -> None:
     for name in "abcd":
         (tmp_path / name).write_bytes(content(name, 9 * MIB))
-    added = await asyncio.gather(*(bench.ingest.add_path(tmp_path / name, AddOptions()) for name in "abcd"))
+    added = await asyncio.gather(*(add_path(bench.ingest, tmp_path / name, AddOptions()) for name in "abcd"))
     assert [root_of(each) for each in added] == [build_file({}, content(name, 9 * MIB)).cid for name in "abcd"]
 
 
@@ -179,10 +160,10 @@ async def test_more_than_fits_is_refused_before_anything_is_stored(make_bench, t
     with pytest.raises(
         StorageFullError, match=r"(?s)no room for x: 2.1 MB are missing. Nothing was stored.*capacity.*ralnode rm"
     ):
-        await bench.ingest.add_path(tmp_path / "x", AddOptions())
+        await add_path(bench.ingest, tmp_path / "x", AddOptions())
     usage = bench.storage.usage()
     assert (usage.used_bytes, usage.reserved_bytes, usage.block_count) == (0, 0, 0)
-    assert (await bench.ingest.add_path(tmp_path / "x", AddOptions(link=True))).size_bytes == 12 * MIB
+    assert (await add_path(bench.ingest, tmp_path / "x", AddOptions(link=True))).size_bytes == 12 * MIB
 
 
 async def test_refusal_of_a_linked_add_does_not_advise_to_link(make_bench, tmp_path: Path) -> None:
@@ -190,7 +171,7 @@ async def test_refusal_of_a_linked_add_does_not_advise_to_link(make_bench, tmp_p
     await bench.storage.open(lambda keys: None)
     (tmp_path / "x").write_bytes(content("x", 12 * MIB))
     with pytest.raises(StorageFullError) as caught:
-        await bench.ingest.add_path(tmp_path / "x", AddOptions(link=True))
+        await add_path(bench.ingest, tmp_path / "x", AddOptions(link=True))
     assert "--link" not in str(caught.value)
 
 
@@ -199,25 +180,25 @@ async def test_path_that_is_not_there_is_named(bench, tmp_path: Path) -> None:
         if path.name == "loop":
             path.symlink_to("loop")
         with pytest.raises(NotFoundError, match=path.name):
-            await bench.ingest.add_path(path, AddOptions())
+            await add_path(bench.ingest, path, AddOptions())
 
 
 async def test_pipe_in_a_folder_is_refused_and_named(bench, tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"x": b"x"})
     os.mkfifo(tmp_path / "t" / "pipe")
     with pytest.raises(UsageError, match="pipe"):
-        await bench.ingest.add_path(tmp_path / "t", AddOptions())
+        await add_path(bench.ingest, tmp_path / "t", AddOptions())
 
 
 async def test_file_that_may_not_be_read_is_named(bench, tmp_path: Path) -> None:
     files = {"x": b"x", "secret": b"y"}
     write_tree(tmp_path / "t", files)
-    await bench.ingest.add_path(tmp_path / "t", AddOptions())  # imports what an add needs
+    await add_path(bench.ingest, tmp_path / "t", AddOptions())  # imports what an add needs
     with as_plain_user() as folder:
         write_tree(folder / "t", files)
         (folder / "t" / "secret").chmod(0)
         with pytest.raises(LocalError, match=r"secret.*Permission denied"):
-            await bench.ingest.add_path(folder / "t", AddOptions())
+            await add_path(bench.ingest, folder / "t", AddOptions())
 
 
 async def test_folders_too_deep_are_refused(bench, tmp_path: Path) -> None:
@@ -226,7 +207,7 @@ async def test_folders_too_deep_are_refused(bench, tmp_path: Path) -> None:
         local_path = local_path / "d"
     local_path.mkdir(parents=True)
     with pytest.raises(UsageError, match="deep"):
-        await bench.ingest.add_path(tmp_path / "d", AddOptions())
+        await add_path(bench.ingest, tmp_path / "d", AddOptions())
 
 
 class InterferingStorage(MemoryStorage):
@@ -270,7 +251,7 @@ async def test_file_that_changes_while_it_is_read_is_refused(
 
     storage.interfere = interfere
     with pytest.raises(LocalError, match="log changed while it was being read"):
-        await bench.ingest.add_path(file, AddOptions(link=link))
+        await add_path(bench.ingest, file, AddOptions(link=link))
     assert storage.usage().reserved_bytes == 0
 
 
@@ -279,7 +260,7 @@ async def test_failing_disk_ends_the_add_with_its_error(bench, tmp_path: Path) -
     (tmp_path / "x").write_bytes(content("x", 50 * MIB))
     bench.storage.faults.next_put = StorageFullError("the disk is full")
     with pytest.raises(StorageFullError, match="the disk is full"):
-        await bench.ingest.add_path(tmp_path / "x", AddOptions())
+        await add_path(bench.ingest, tmp_path / "x", AddOptions())
     assert bench.storage.usage().reserved_bytes == 0
 
 
@@ -304,7 +285,7 @@ async def test_copies_that_cannot_be_kept_are_refused(make_bench, tmp_path: Path
     bench = make_bench()
     (tmp_path / "x").write_bytes(b"x")
     with pytest.raises(UsageError, match=f"{copies} copies: from 1 to 16.*Nothing was stored"):
-        await bench.ingest.add_path(tmp_path / "x", AddOptions(copies=copies))
+        await add_path(bench.ingest, tmp_path / "x", AddOptions(copies=copies))
     assert bench.storage.usage().block_count == 0
 
 
@@ -344,7 +325,7 @@ async def test_cancelled_add_leaves_nothing_running(make_bench, tmp_path: Path) 
     bench = make_bench(storage)
     (tmp_path / "x").write_bytes(content("x", 50 * MIB))
     before = len(asyncio.all_tasks())
-    task = asyncio.create_task(bench.ingest.add_path(tmp_path / "x", AddOptions()))
+    task = asyncio.create_task(add_path(bench.ingest, tmp_path / "x", AddOptions()))
     with watching(task):
         await until(storage.asked.is_set, pause_seconds=0.001)
     task.cancel()

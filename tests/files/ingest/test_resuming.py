@@ -9,6 +9,7 @@ from pathlib import Path
 import cbor2
 import pytest
 from names.described import root_of
+from pools.local_adds import add_path
 from samples.folder_dags import build_tree
 from stand_ins.memory_storage import MemoryStorage
 
@@ -77,9 +78,9 @@ async def test_big_file_goes_on_at_its_last_checkpoint(
     options = AddOptions(profile=profile, link=link)
     failing_bench.storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await failing_bench.ingest.add_path(tmp_path / "big", options)
+        await add_path(failing_bench.ingest, tmp_path / "big", options)
     again = failing_bench.again()
-    added = await again.ingest.add_path(tmp_path / "big", options, again.progress.append)
+    added = await add_path(again.ingest, tmp_path / "big", options, again.progress.append)
     assert added.reused_bytes == 64 * MIB
     assert root_of(added) == expected(profile)
     assert await again.held(added) == {Held.LINKED if link else Held.CACHED: added.leaf_count}
@@ -98,8 +99,8 @@ async def test_finished_files_of_a_folder_are_not_read_again(failing_bench, tmp_
         (top / name).write_bytes(data)
     failing_bench.storage.left_bytes = 70 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await failing_bench.ingest.add_path(top, AddOptions())
-    added = await failing_bench.again().ingest.add_path(top, AddOptions())
+        await add_path(failing_bench.ingest, top, AddOptions())
+    added = await add_path(failing_bench.again().ingest, top, AddOptions())
     assert 20 * MIB <= added.reused_bytes <= 70 * MIB
     assert root_of(added) == build_tree({}, tree).cid
     assert await failing_bench.held(added) == {Held.CACHED: added.leaf_count}
@@ -113,7 +114,7 @@ async def test_mismatched_checkpoint_is_not_used(failing_bench, tmp_path: Path, 
     write_big(tmp_path / "big")
     failing_bench.storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await failing_bench.ingest.add_path(tmp_path / "big", AddOptions())
+        await add_path(failing_bench.ingest, tmp_path / "big", AddOptions())
     options, seed = AddOptions(), "big"
     if change == "content":
         write_big(tmp_path / "big", seed := "other")
@@ -126,7 +127,7 @@ async def test_mismatched_checkpoint_is_not_used(failing_bench, tmp_path: Path, 
         notes = await failing_bench.storage.load_state(b"ingest/part/")
         spoilt = b"\xff" if change == "spoilt note" else cbor2.dumps([1, 36, b"x" * 36, bytes(8)])
         await failing_bench.storage.save_state(dict.fromkeys(notes, spoilt))
-    added = await failing_bench.again().ingest.add_path(tmp_path / "big", options)
+    added = await add_path(failing_bench.again().ingest, tmp_path / "big", options)
     assert added.reused_bytes == 0
     assert root_of(added) == expected(options.profile, seed)
 
@@ -152,10 +153,10 @@ async def test_checkpoint_of_evicted_blocks_is_detected(failing_bench, tmp_path:
     write_big(tmp_path / "big")
     failing_bench.storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await failing_bench.ingest.add_path(tmp_path / "big", AddOptions())
+        await add_path(failing_bench.ingest, tmp_path / "big", AddOptions())
     first_leaf = build_file(blocks := {}, content("big", MIB)).cid
     assert await failing_bench.storage.delete([first_leaf]) == 1
-    added = await failing_bench.again().ingest.add_path(tmp_path / "big", AddOptions())
+    added = await add_path(failing_bench.again().ingest, tmp_path / "big", AddOptions())
     assert root_of(added) == expected(V1_2025)
     assert await failing_bench.held(added) == {Held.CACHED: 90}
     assert await failing_bench.storage.get(first_leaf) == blocks[first_leaf]
@@ -169,10 +170,10 @@ async def test_interrupted_add_needs_room_only_for_the_rest(make_bench, tmp_path
     write_big(tmp_path / "big")
     storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
-        await bench.ingest.add_path(tmp_path / "big", AddOptions())
+        await add_path(bench.ingest, tmp_path / "big", AddOptions())
     await storage.close()
     await storage.open(lambda keys: None)
-    assert (await bench.again().ingest.add_path(tmp_path / "big", AddOptions())).size_bytes == BIG
+    assert (await add_path(bench.again().ingest, tmp_path / "big", AddOptions())).size_bytes == BIG
 
 
 # --- uploads --------------------------------------------------------------------------------------------------------

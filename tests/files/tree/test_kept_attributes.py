@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 from pools.home_nodes import Home
+from pools.local_adds import add_path
 
 from ralnode.api import Facts, NotFoundError, RefusedError, UsageError
 from ralnode.files.ingest import AddOptions
@@ -98,10 +99,10 @@ async def test_a_folder_keeps_its_owner_through_dates_marks_copies_and_the_trash
 async def test_adding_an_unchanged_file_again_leaves_its_owner_and_makes_no_version(node, tmp_path):
     (tmp_path / "local").write_text("text")
     (tmp_path / "local").chmod(0o600)
-    await node.publish(await node.ingest.add_path(tmp_path / "local", AddOptions("local")))
+    await node.publish(await add_path(node.ingest, tmp_path / "local", AddOptions("local")))
     await give(node, "local", OWNED, 0o600)
     before = await node.tree.stat("local")
-    await node.publish(await node.ingest.add_path(tmp_path / "local", AddOptions("local")))
+    await node.publish(await add_path(node.ingest, tmp_path / "local", AddOptions("local")))
     assert await node.tree.stat("local") == before
 
 

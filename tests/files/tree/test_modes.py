@@ -7,6 +7,7 @@ import tarfile
 
 import pytest
 from pools.home_nodes import Home
+from pools.local_adds import add_path
 
 from ralnode.api import Facts, PeerError
 from ralnode.cli.download_writer import unpack
@@ -48,7 +49,7 @@ async def node(tmp_path, request):
     else:
         async with Home(tmp_path).node("pi", "100 MB") as node:
             make_files(tmp_path / "local")
-            await node.publish(await node.ingest.add_path(tmp_path / "local/d", AddOptions("d")))
+            await node.publish(await add_path(node.ingest, tmp_path / "local/d", AddOptions("d")))
             yield node
 
 

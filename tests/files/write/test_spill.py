@@ -5,6 +5,7 @@ import os
 
 import pytest
 from pools.home_nodes import Home, know_each_other, whole
+from pools.local_adds import add_path
 from waits import until
 
 from ralnode.api.limits import MIB
@@ -86,7 +87,7 @@ async def test_an_add_that_has_spilled_follows_a_rename(small_node, tmp_path):
     (tmp_path / "film").write_bytes(data)
     await small_node.api.tree.make_folder("old")
     options = await resolve_options(small_node, AddQuery(name="film", to="old"))
-    added = await small_node.ingest.add_path(tmp_path / "film", options)
+    added = await add_path(small_node.ingest, tmp_path / "film", options)
     assert added.transaction.is_spilling
     await small_node.api.tree.rename("old", "new")
     assert (await small_node.publish(added)).path == "new/film"

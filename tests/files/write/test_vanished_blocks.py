@@ -4,6 +4,7 @@ import os
 
 import pytest
 from pools.home_nodes import Home, whole
+from pools.local_adds import add_path
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
@@ -23,12 +24,12 @@ async def put(node, folder, data):
 
 async def add_file(node, folder, data):
     (folder / "file").write_bytes(data)
-    await node.publish(await node.ingest.add_path(folder / "file", AddOptions(to="docs", replaces=True)))
+    await node.publish(await add_path(node.ingest, folder / "file", AddOptions(to="docs", replaces=True)))
 
 
 async def add_folder(node, folder, data):
     (folder / "file").write_bytes(data)
-    await node.publish(await node.ingest.add_path(folder, AddOptions(replaces=True)))
+    await node.publish(await add_path(node.ingest, folder, AddOptions(replaces=True)))
 
 
 @pytest.mark.parametrize("write", [put, add_file, add_folder])

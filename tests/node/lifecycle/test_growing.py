@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from pools.home_nodes import Home, whole
+from pools.local_adds import add_path
 from waits import until, watching
 
 from ralnode.api import RefusedError, StorageFullError
@@ -59,7 +60,7 @@ async def pieces(size_bytes: int, *, breaks: bool = False) -> AsyncIterator[byte
 async def test_a_film_goes_in_through_a_machine_that_is_smaller(pool: list[Node], tmp_path: Path) -> None:
     film, small = tmp_path / "film", pool[0]
     film.write_bytes(b"".join([piece async for piece in pieces(FILM_BYTES)]))
-    adding = asyncio.create_task(small.ingest.add_path(film, AddOptions()))
+    adding = asyncio.create_task(add_path(small.ingest, film, AddOptions()))
     with watching(adding):
         await until(lambda: any(node.engine.content_set.parts() for node in pool[1:]))
     assert not any(node.engine.content_set.entries for node in pool), "nobody is shown a part"
@@ -90,7 +91,7 @@ async def test_what_all_machines_together_have_no_room_for_is_refused_at_once(po
             file.seek(number << 20)
             file.write(b"block %d" % number)
     with pytest.raises(StorageFullError, match="are missing for 2 copies of it"):
-        await pool[0].ingest.add_path(film, AddOptions())
+        await add_path(pool[0].ingest, film, AddOptions())
     assert not pool[0].engine.content_set.parts()
 
 
@@ -101,7 +102,7 @@ async def test_an_add_that_needs_all_machines_waits_for_one_that_restarts(tmp_pa
     async with home.node("ann", "60 MB") as ann, home.node("bob", "60 MB"):
         async with home.node("cat", "60 MB"):
             await until(lambda: ann.engine.active_plan is not None and len(ann.engine.active_plan.holders) == 3)
-            adding = asyncio.create_task(ann.ingest.add_path(film, AddOptions()))
+            adding = asyncio.create_task(add_path(ann.ingest, film, AddOptions()))
             with watching(adding):
                 await until(ann.engine.content_set.parts)
         await until(lambda: ann.engine.active_plan is not None and len(ann.engine.active_plan.holders) == 2)
@@ -138,4 +139,4 @@ async def test_an_add_that_broke_off_is_not_in_the_way_of_the_next(tmp_path: Pat
 async def test_nobody_adds_a_file_under_the_name_of_a_part(pool: list[Node], tmp_path: Path) -> None:
     (tmp_path / "a").write_bytes(b"a")
     with pytest.raises(RefusedError, match="Choose another one"):
-        await pool[0].ingest.add_path(tmp_path / "a", AddOptions(name=f"{HIDDEN}a"))
+        await add_path(pool[0].ingest, tmp_path / "a", AddOptions(name=f"{HIDDEN}a"))

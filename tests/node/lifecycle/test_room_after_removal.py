@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 from pools.home_nodes import Home, add, know_each_other, whole
+from pools.local_adds import add_path
 from waits import until
 
 from ralnode.api import Health
@@ -33,7 +34,7 @@ def make_album(top, count=5):
 
 async def add_and_remember(node, path):
     options = AddOptions(name=path.name, origin=f"a:{path}", is_explicit=True)
-    added = await node.ingest.add_path(path, options)
+    added = await add_path(node.ingest, path, options)
     await node.publish(replace(added, previous_adds=node.ingest.previous_adds(options)))
 
 

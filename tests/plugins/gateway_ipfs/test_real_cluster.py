@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from pools.home_nodes import Home, states
+from pools.local_adds import add_path
 from waits import free_port, until
 
 from ralnode.api import NotFoundError
@@ -41,7 +42,7 @@ async def start(stack: AsyncExitStack, folder: Path, capacity: str, code: str = 
 
 async def add(node: Node, path: Path, **options: Any) -> bytes:
     """The CID of the first file."""
-    added = await node.ingest.add_path(path, AddOptions(**options))
+    added = await add_path(node.ingest, path, AddOptions(**options))
     await node.publish(added)
     return next(made.built.cid for made in added.files if made.built)
 

@@ -14,6 +14,7 @@ from typing import Any
 
 from waits import LIMIT_SECONDS, watching
 
+from pools.local_adds import add_path
 from ralnode.api import Source
 from ralnode.api.problems import NAMES_BEHIND
 from ralnode.control.commands.mutations import join_code
@@ -91,7 +92,7 @@ async def add(node: Node, path: Path, size_bytes: int = 0, **options: Any) -> st
     if not path.exists():
         path.write_bytes(random.Random(path.name).randbytes(size_bytes))
     given = {"origin": f"{node.engine.me.name}:{path}", **options}
-    return (await node.publish(await node.ingest.add_path(path, AddOptions(**given)))).path
+    return (await node.publish(await add_path(node.ingest, path, AddOptions(**given)))).path
 
 
 def states(node: Node, source: Source) -> set[int]:

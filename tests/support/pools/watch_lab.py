@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from pools.home_nodes import Home, whole
+from pools.local_adds import add_path
 from ralnode.files.ingest import AddOptions
 from ralnode.internal.system.folder_list import WatchedFolder
 from ralnode.namespace.model.rows import Kind
@@ -72,7 +73,7 @@ class Lab:
 
     async def edit_in_pool(self, path, data):
         (self.base / "edit").write_bytes(data)
-        await self.node.publish(await self.node.ingest.add_path(self.base / "edit", AddOptions(path, replaces=True)))
+        await self.node.publish(await add_path(self.node.ingest, self.base / "edit", AddOptions(path, replaces=True)))
 
     async def remove_in_pool(self, path):
         await self.node.namespace_db.change(lambda batch: batch.delete(path))
