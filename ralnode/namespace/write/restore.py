@@ -18,7 +18,7 @@ from ralnode.api.past import EXAMPLE_PATHS_MAX, MixedRestoreError, Mixture, Past
 from ralnode.namespace.model.attributes import Write, facts_after
 from ralnode.namespace.model.folders import IMPLIED, implied_facts
 from ralnode.namespace.model.mount_marks import mark_of
-from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_facts, decode_mtime, folders_above, split
+from ralnode.namespace.model.rows import NEVER, Content, Kind, Row, decode_mtime, folders_above, split
 from ralnode.namespace.model.table import Table, within
 from ralnode.namespace.model.users import users_in
 from ralnode.namespace.query.deleted_files import SAME_DELETION_MS, DeletedFile
@@ -233,7 +233,7 @@ def _later_neighbours(present: dict[str, Row], wanted: dict[str, Row], lives: _L
             continue
         if path not in present:
             with_returning.add(split(path)[0])
-        elif _differs(present[path], row):
+        elif not present[path].has_content(row.content, row.facts):
             with_replaced.add(split(path)[0])
     found = set()
     for path in present.keys() - wanted.keys():
@@ -241,13 +241,6 @@ def _later_neighbours(present: dict[str, Row], wanted: dict[str, Row], lives: _L
         if directory in with_replaced or (directory in with_returning and lives.was_begun(present[path])):
             found.add(path)
     return found
-
-
-def _differs(one: Row, other: Row) -> bool:
-    """Tell whether two files have different bytes, or two symbolic links different targets."""
-    if one.content.kind is other.content.kind is Kind.LINK:
-        return decode_facts(one.facts).target != decode_facts(other.facts).target
-    return one.content.root != other.content.root
 
 
 def _refuse_mixture(past: PastState, later: Set[str], unreadable: Set[str]) -> None:
