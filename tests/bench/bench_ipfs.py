@@ -226,7 +226,7 @@ def _store(*, is_durable: bool) -> dict[str, object]:
 
 
 def copying(film: Path, program: Sequence[str]) -> Iterator[Figure]:
-    """A new file each time, to a second node that knows the first one. Ours counts from the moment the file has its name."""
+    """Time a new file from the start of its add until a second node has it. Ours sends it during the add."""
     size_bytes = film.stat().st_size
     capacity_bytes = (SLOW_PAIRS + 2) * size_bytes + SPARE_BYTES
     with contextlib.ExitStack() as stack:
@@ -239,20 +239,19 @@ def copying(film: Path, program: Sequence[str]) -> Iterator[Figure]:
             new = make_file(film.with_name("new"), size_bytes // MIB)
             turns.append((_our_copy(new, a, b, turn), {each: _their_copy(new, *kubos[each]) for each in kubos}))
     for is_durable in DURABILITIES:
-        what = f"{size_of(film)} to a second node ÷ Bitswap, {_kind(is_durable=is_durable)}"
+        what = f"{size_of(film)} onto two nodes ÷ ipfs add and Bitswap, {_kind(is_durable=is_durable)}"
         yield compared(what, [(mine, theirs[is_durable]) for mine, theirs in turns], 1.5)
 
 
 def _our_copy(file: Path, a: SingleNode, b: SingleNode, turn: int) -> Cost:
     all_bytes = (turn + 1) * file.stat().st_size
-    line = [*a.program, "--socket", a.socket, "add", file, "--name", f"film {turn}"]
+
+    def add_and_copy() -> None:
+        a.run("add", file, "--name", f"film {turn}")
+        wait_for(lambda: _has_copy(b, all_bytes), 300, "the copy", pause_seconds=0.03)
+
     os.sync()
-    wait_for_copy = partial(wait_for, seconds=300, what="the copy", pause_seconds=0.03)
-    with subprocess.Popen(line, stdout=subprocess.DEVNULL) as add:
-        wait_for_copy(lambda: add.poll() or len(a.status()["entries"]) > turn)
-        spent = cost(lambda: wait_for_copy(lambda: add.poll() or _has_copy(b, all_bytes)), a.pid, b.pid)
-    assert add.returncode == 0
-    return spent
+    return cost(add_and_copy, a.pid, b.pid, with_command=True)
 
 
 def _has_copy(node: SingleNode, size_bytes: int) -> bool:
@@ -273,9 +272,12 @@ def _two_kubos(folder: Path, stack: contextlib.ExitStack, *, is_durable: bool) -
 
 
 def _their_copy(file: Path, a: Kubo, b: Kubo) -> Cost:
-    root = a("add", "--quieter", file).strip()
+    def add_and_copy() -> None:
+        root = a("add", "--quieter", file).strip()
+        b("pin", "add", "--progress=false", root)
+
     os.sync()
-    return cost(lambda: b("pin", "add", "--progress=false", root), a.pid, b.pid)
+    return cost(add_and_copy, a.pid, b.pid, with_command=True)
 
 
 def memory(ours: SingleNode, kubo: Kubo, rest: tuple[float, float]) -> list[Figure]:
