@@ -45,5 +45,7 @@ def test_rotate_and_restore_end_sign_ins_and_reset_links():
         nas.start()
         assert have_ended()
         have_ended = open_both()
-        nas.run("rotate", "--all")
+        said = " ".join(nas.run("rotate", "--all").decode().split())
+        assert "Everybody must sign in to the page again" in said
+        assert "Old backups contain the old secret" in said
         wait_for(have_ended)

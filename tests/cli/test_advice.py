@@ -12,11 +12,13 @@ import pytest
 from rich.console import Group
 from rich.text import Text
 
-from ralnode.api import UnavailableError
+from ralnode.api import RefusedError, UnavailableError
 from ralnode.api.problems import CLOCK_WRONG, Problem
 from ralnode.cli import client, systemd_service
 from ralnode.cli.advice import with_sudo
+from ralnode.cli.commands import drain
 from ralnode.cli.output import show_text
+from ralnode.protocol.answers import DrainAnswer
 from ralnode_command_mount import command as mount_command
 
 
@@ -76,6 +78,18 @@ def test_the_error_has_its_whole_text_as_a_string_even_if_systemctl_hangs(hung_s
     text = f"no node is running here (looked at {client.SYSTEM_SOCKET}). See: systemctl status ralnode"
     assert raised.value.args == (text,)
     hung_systemctl.assert_called_once()
+
+
+def test_an_unfinished_drain_asks_to_leave_the_machine_on():
+    answer = DrainAnswer("attic", draining=True, waiting_count=3, waiting_bytes=9_000_000, is_done=False)
+    said = drain._format(answer).plain
+    assert said == "attic is being drained: 9.0 MB are still to be copied. Leave it on until then"
+
+
+def test_a_user_who_may_not_open_the_socket_is_told_to_try_sudo(monkeypatch, tmp_path):
+    monkeypatch.setattr(client, "Connection", Mock(side_effect=PermissionError))
+    with pytest.raises(RefusedError, match="try sudo, or join the group that owns the socket"):
+        client.NodeClient([tmp_path / "ralnode.sock"]).command("status")
 
 
 def test_a_mount_that_waits_for_the_service_does_not_run_systemctl(hung_systemctl, monkeypatch):

@@ -32,7 +32,8 @@ def test_a_running_node_does_not_open_the_pool_that_it_joins(machine):
     added = attic.cli("user", "add", "former-admin", "--admin", "--password-stdin", stdin="correct horse battery\n")
     assert added.code == 0
     code = nas.ask("invite")["code"]
-    attic.cli.ok("join", code, "--capacity", "90", "MB")
+    joined = attic.cli.ok("join", code, "--capacity", "90", "MB")
+    assert "that this machine had before joining no longer apply" in words(joined.out)
     attic.wait()
     attic.start()
     assert attic.cli.ok("join", code, "--json").json["reached"] == ["nas"]

@@ -74,3 +74,11 @@ def test_a_service_that_got_less_than_was_asked_for_says_so(new_node, folder, mo
 
     room = node.cli.ok("join", code, "--capacity", "80MB", "--json").json["room"]
     assert (room["data_dir"], room["capacity_bytes"], room["wanted_bytes"]) == (str(data), 80_000_000, 80_000_000)
+
+
+@pytest.mark.parametrize("is_laptop", [False, True])
+def test_only_a_laptop_is_told_that_it_can_erase_everything_although_it_keeps_no_copies(folder, capsys, is_laptop):
+    options = ["--no-storage"] if is_laptop else []
+    assert main(["join", CODE, *options]) == 0
+    warning = "A laptop keeps no copies for others. Like every member, this machine can read and erase everything"
+    assert (warning in printed(capsys)) == is_laptop

@@ -105,6 +105,7 @@ def test_these_commands_are_for_the_machine_itself(new_node: Callable[..., CliNo
     (two.folder / "f").write_bytes(b"x" * 3_000_000)
     two.cli.ok("add", "f")
     two.wait_for(lambda: is_settled([one.ask("status"), two.ask("status")], entry_count=1))
+    one.wait_for(lambda: "all machines agree" in " ".join(one.cli.ok("plan").out.split()))
     refused = one.cli("drain", "--node", "two")
     assert refused.code == 77 and "would be on one machine only" in refused.err and "--one-copy" in refused.err
     refused = one.cli("drain", "--node", "two", "--one-copy")

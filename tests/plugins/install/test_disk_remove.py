@@ -116,7 +116,9 @@ def machine(layout, monkeypatch):
 def test_a_disk_is_drained_first_and_only_the_files_of_its_unit_are_erased(machine, layout):
     write(layout.drop_in_dir(machine.red.unit) / "override.conf")
     before = machine.files()
-    assert f"sudo rm -r {machine.red.folder}" in machine.remove()
+    said = machine.remove()
+    assert f"sudo rm -r {machine.red.folder}" in said
+    assert "stay readable until the disk is overwritten" in said
     assert machine.events == ["copying", "copying", "drained", STOP, FORGET, RELOAD]
     assert before - machine.files() == {machine.red.config, *unit_files(machine.red)}
     assert not layout.state_dir(machine.red.unit).exists()

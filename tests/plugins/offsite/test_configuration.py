@@ -6,6 +6,7 @@ import shlex
 import pytest
 
 from ralnode.api import LocalError
+from ralnode.internal.jobs import LEASE, OFFSITE, SMB_USERS, WATCH, Job
 from ralnode_offsite.configuration import (
     HOUSEHOLD_NAME,
     RECORD_NAMES,
@@ -81,6 +82,26 @@ def test_the_steps_name_mounts_silent_machines_and_the_planner():
         map(str.__contains__, steps := remaining_steps(Configuration(household=saved), FILES), expected, strict=False)
     )
     assert len(steps) == len(expected)
+
+
+def test_the_steps_name_a_machines_zone_and_recorded_jobs_and_resume_the_copy_once():
+    jobs = (
+        Job(LEASE, "ralnode", ("--ip=192.168.1.250",)),
+        Job(OFFSITE),
+        Job(SMB_USERS),
+        Job(WATCH, "/home/owner/Pictures", ("--to=Pictures",)),
+    )
+    nas = SavedMachine("nas", zone="home", makes_offsite_copy=True, serves_smb=True, setup=LocalSetup(), jobs=jobs)
+    steps = remaining_steps(Configuration(household=Household((), (), (), machines=(nas,))), FILES)
+    endings = [
+        'On nas, set zone = "home" in ralnode.toml.',
+        "ralnode address set ralnode --ip=192.168.1.250",
+        "ralnode smb enable",
+        "ralnode watch add /home/owner/Pictures --to=Pictures",
+        "systemctl enable --now ralnode-offsite.timer",
+    ]
+    for step, ending in zip(steps, endings, strict=True):
+        assert step.endswith(ending)
 
 
 def test_a_laptop_gets_a_join_command_that_asks_for_the_code():
