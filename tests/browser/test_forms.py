@@ -260,7 +260,6 @@ def manage_machines(admin):
         admin.send(action, report, typed=last["name"])
 
 
-@pytest.mark.release(reason="all forms share this code, which CI tests in tests/access/test_repeated_forms.py")
 def test_no_form_acts_twice_loses_a_choice_or_names_a_command(chromium, cluster, page, watch, hook):
     admin = Visitor(page, cluster)
     with watch.follow(chromium.new_context(viewport={"width": 390, "height": 800})) as context:
