@@ -48,7 +48,8 @@ def test_a_disk_that_was_just_added_to_fstab_must_be_mounted(fstab, tmp_path):
 def test_install_names_the_next_steps_once_the_service_runs(layout, program, monkeypatch, capsys, case):
     monkeypatch.setattr(Layout, "is_running_system", case != "no systemd")
     monkeypatch.setattr(node_units, "runs_now_and_at_boot", lambda _unit: True)
-    monkeypatch.setattr(findings, "NodeClient", lambda _sockets: Mock(ask=lambda *_: Mock(nodes=["me"], findings=())))
+    answer = Mock(nodes=["me"], findings=(), link="")
+    monkeypatch.setattr(findings, "NodeClient", lambda _sockets: Mock(ask=lambda *_: answer))
     results = {
         "this_program": program, "global_options": Mock(json=case == "json"), "_plan_moves": Plan(), "check": None,
         "install_steps": [Step("start it", Mock())], "refuse_given": None, "refuse_without_root": None,
