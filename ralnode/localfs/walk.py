@@ -218,7 +218,7 @@ def _refuse_disk_key(local_path: bytes) -> None:
     with suppress(OSError), open(local_path, "rb") as file:  # noqa: PTH123 - bytes
         if disk_key_file.is_key_file(file.fileno()):
             raise UsageError(
-                f"cannot add {os.fsdecode(local_path)}: it is the key of encrypted disks, which must not be stored on "
+                f"cannot add {os.fsdecode(local_path)}: it is the disk key, which must not be stored on "
                 "them. Nothing was added."
             )
 

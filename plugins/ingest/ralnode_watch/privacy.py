@@ -50,7 +50,7 @@ class Privacy:
         reads from the disk, and may raise OSError.
         """
         if disk_key_file.is_key_file(descriptor):
-            raise WithheldError(Reason.PRIVATE_KEY, "it is the key of encrypted disks, which is never stored")
+            raise WithheldError(Reason.PRIVATE_KEY, "it is the disk key, which is never stored")
         if self.includes_private_keys:
             return
         mode = os.fstat(descriptor).st_mode

@@ -53,7 +53,7 @@ def key_file(tmp_path):
 
 
 def test_a_watched_folder_leaves_the_key_file_out_even_with_private_keys(key_file):
-    with key_file.open() as opened, pytest.raises(WithheldError, match="key of encrypted disks"):
+    with key_file.open() as opened, pytest.raises(WithheldError, match="the disk key"):
         Privacy(includes_private_keys=True, includes_other_users=True).check_content(opened.fileno())
 
 
@@ -62,6 +62,6 @@ def test_an_add_leaves_the_key_file_out_and_says_so(key_file, tmp_path):
     selection = Selection(Excludes())
     assert [item.path for item in scan(tmp_path, hidden=True, selection=selection)] == [(), (b"as-long",)]
     (left_out,) = selection.left_out
-    assert left_out.kind == "failed" and "key of encrypted disks" in left_out.reason
-    with pytest.raises(UsageError, match="key of encrypted disks"):
+    assert left_out.kind == "failed" and "the disk key" in left_out.reason
+    with pytest.raises(UsageError, match="the disk key"):
         list(scan(key_file, hidden=True))
