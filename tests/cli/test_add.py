@@ -321,6 +321,18 @@ def test_folders_keep_their_dates_and_their_cid(lab, tmp_path):
     assert {name: (tmp_path / "back" / name).stat().st_mtime for name in dates} == dates
 
 
+def test_a_dot_file_that_is_named_itself_is_stored_even_with_no_hidden(lab):
+    lab.write({".profile": "p"})
+    lab.run("add", lab.folder / ".profile", "--no-hidden", "--to", f"{lab.folder.name}/")
+    assert lab.stored() == {".profile": "p"}
+
+
+def test_a_path_that_ends_in_two_dots_is_stored_under_the_name_of_its_folder(lab):
+    lab.write({"a": "a", "inner/b": "b"})
+    lab.run("add", f"{lab.folder}/inner/..")
+    assert lab.stored() == {"a": "a", "inner/b": "b"}
+
+
 def test_cid_leaves_out_what_add_does(lab):
     lab.write({"a": "a", "b": "b", "c": "c", ".ralignore": "b"})
     assert lab.add("--exclude", "c")["root"] == lab.run("cid", lab.folder, "--exclude", "c")["cid"]
