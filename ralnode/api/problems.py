@@ -88,7 +88,7 @@ _TEXTS: Final = {
     UNREADABLE: ("disk cannot be read", "disks cannot be read", "check that disk (dmesg) and its cable"),
     DISK_FILLED: ("disk is full", "disks are full", "make room on it"),
     DISK_GONE: ("disk has gone", "disks have gone", "connect and mount it again; a service then restarts by itself, and any other node needs a restart"),
-    DISK_LOCKED: ("disk is locked", "disks are locked", "mount the stick with the key, or run `sudo ralnode disk unlock` on that machine"),
+    DISK_LOCKED: ("disk is locked", "disks are locked", "mount the stick with the disk key, or run `sudo ralnode disk unlock` on that machine"),
     FILE_FAILING: ("file in the data folder cannot be used", "files in the data folder cannot be used", "check that disk (dmesg), the file's permissions, and the node's limits on memory and open files; the node keeps trying"),
     DISK_PREDICTS_FAILURE: ("disk may fail soon", "disks may fail soon", "replace it on that machine, or in its RAID; `ralnode smart --node NAME` shows more, and with `--dismiss` ends this warning until the disk gets worse"),
     COPIES_LOST: ("damaged block is being fetched again", "damaged blocks are being fetched again", "if this recurs, check that machine's disk"),

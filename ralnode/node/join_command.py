@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from ralnode.node.joining.leaving_steps import Invocation
 
 _SIZE_UNIT: Final = re.compile(r"[kmgtp]i?b?", re.IGNORECASE)
-_LEFT: Final = "Any users, keys and settings that this machine had before joining no longer apply."
+_LEFT: Final = "Any users, access keys and settings that this machine had before joining no longer apply."
 
 
 @dataclass(frozen=True, slots=True)

@@ -107,7 +107,7 @@ def _identity_of(contents: Contents) -> NodeId:
         raise UsageError("this backup contains no identity, so no node can be restored from it. Nothing was changed")
     me: NodeId = Ed25519PrivateKey.from_private_bytes(key).public_key().public_bytes_raw()
     if cid.peer_id(me) != contents.about.node:
-        raise UsageError(f"this backup says that it is of {contents.about.node}, but its key is of another node")
+        raise UsageError(f"this backup says that it is of {contents.about.node}, but its node key is of another node")
     return me
 
 

@@ -123,7 +123,7 @@ def check_folder(folder: Path, secret: bytes, nodes: tuple[NodeStatus, ...]) -> 
     check_stopped(folder)
     found = node_id(folder)
     if twin := next((node for node in nodes if node.id == found and node.liveness.is_live), None):
-        raise RefusedError(f"{folder} holds the key of {twin.name}, which is online. Nothing was changed")
+        raise RefusedError(f"{folder} holds the node key of {twin.name}, which is online. Nothing was changed")
     check_move(folder, folder)
 
 

@@ -59,7 +59,7 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
     plan.steps += [Step(f"forget {disk.options.name}", partial(_forget, main, each)) for each in ids]
     plan.steps.append(Step(f"remove {disk.config} and the unit's drop-ins", partial(_remove_files, disk)))
     if not is_lost and is_encrypted(disk.folder):
-        plan.notes.append(f"{disk.folder} stays on the disk. It is encrypted, so do not give its key away with it")
+        plan.notes.append(f"{disk.folder} stays on the disk. It is encrypted, so do not give its disk key away with it")
     elif not is_lost:
         plan.notes.append(
             f"{disk.folder} keeps the pool's secret and file names, and even deleted files stay readable until the "

@@ -36,7 +36,9 @@ def join_step(code: JoinCode, plan: Plan, *, accepts_plain: bool = False) -> Ste
         joined = json.loads(done.stdout)
         plan.notes += [note for note in (joined["fault"], joined["warning"]) if note and note not in plan.notes]
         if joined["has_left_pool"]:
-            plan.notes.append("any users, keys and settings that this machine had before joining no longer apply")
+            plan.notes.append(
+                "any users, access keys and settings that this machine had before joining no longer apply"
+            )
         if not joined["reached"]:
             plan.outcome = "This machine has not reached another member yet. To see its state: sudo ralnode status"
         else:

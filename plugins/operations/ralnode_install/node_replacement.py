@@ -52,7 +52,7 @@ _CLONE_CAUTION: Final = (
     "has, with `ralnode get`. If this machine was cloned, run this on the copy and not on the original."
 )
 _LOCKED_CAUTION: Final = (
-    "Nothing is deleted, but the new node has none of the locked one's files. If you still have the key, run "
+    "Nothing is deleted, but the new node has none of the locked one's files. If you still have the disk key, run "
     "`sudo ralnode disk unlock` instead."
 )
 _LOCKED_WARNING: Final = "ralnode cannot tell which files only the locked node has. Any such file stays unreadable."

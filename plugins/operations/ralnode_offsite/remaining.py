@@ -27,7 +27,7 @@ from ralnode_offsite.configuration import Configuration, Household, LocalSetup, 
 from ralnode_offsite.variables import SetupFiles
 
 _WITHOUT_RECORD: Final = (
-    "The snapshot records no users, keys, links or notifications. Add them again.",
+    "The snapshot records no users, access keys, links or notifications. Add them again.",
     "On each machine, set up its shares, watched folders and mounts again.",
 )
 
@@ -65,11 +65,11 @@ def _machine_steps(machine: SavedMachine, settings: Mapping[str, Mapping[str, in
     yield from describe_steps(recorded, as_typed)
     yield from _unrecorded_steps(machine, settings)
     if machine.setup is None:
-        unknown = "keys of its page" if machine.jobs else "watched folders, mounts and keys of its page"
+        unknown = "access keys of its page" if machine.jobs else "watched folders, mounts and access keys of its page"
         yield f"check for {unknown}. It did not report them to the snapshot."
         return
     for name, scopes in machine.setup.page_keys.items():
-        yield f"add a key of its page: {_command('key add', name, *(f'--scope={each}' for each in scopes))}"
+        yield f"add an access key of its page: {_command('key add', name, *(f'--scope={each}' for each in scopes))}"
     for where, folder in machine.setup.lists.items():
         yield f"follow the list {where} into {folder}."
 

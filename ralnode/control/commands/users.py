@@ -37,7 +37,7 @@ from ralnode.protocol.users import (
 )
 
 _FIRST_USER: Final = (
-    "From now on the page always asks for a sign-in, and /metrics needs a key, also on its own machine."
+    "From now on the page always asks for a sign-in, and /metrics needs an access key, also on its own machine."
 )
 _VIEWER: Final = "The viewer password still reads all files. To end it: `ralnode password --role viewer --remove`"
 _SHARED_WITH_LAN: Final = (

@@ -100,7 +100,9 @@ async def leave_former_pool(node: Node) -> None:
     fingerprints = [node.identity.pool_fingerprint]
     await node.admin.write_data_folder(partial(data.declare_standing, Standing.JOINING))
     await node.admin.write_data_folder(partial(data.declare_pool, fingerprints))
-    node.log_event("info", f"this node has left its former pool, whose users, keys and settings are now in {aside}")
+    node.log_event(
+        "info", f"this node has left its former pool, whose users, access keys and settings are now in {aside}"
+    )
 
 
 async def _has_met_member(node: Node) -> bool:

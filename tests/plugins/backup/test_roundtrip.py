@@ -134,7 +134,7 @@ async def test_a_backup_without_an_identity_or_with_another_s_makes_no_node(
 ) -> None:
     without = replace(backup, files={name: data for name, data in backup.files.items() if name != KEY_FILE})
     foreign = replace(backup, files={**backup.files, KEY_FILE: bytes(32)})
-    for contents, words in ((without, "no identity"), (foreign, "its key is of another node")):
+    for contents, words in ((without, "no identity"), (foreign, "its node key is of another node")):
         with pytest.raises(UsageError, match=words):
             await restore(contents, config(tmp_path / "new"), plugins, {}, force=True)
     assert not (tmp_path / "new").exists()

@@ -72,7 +72,7 @@ def restore_pool(
         tree.find(params.folder)
         settled = earlier.access if earlier else ""
         if settled:
-            say(f"The users, keys and notifications were {settled} in an earlier attempt, and stay as they are.")
+            say(f"The users, access keys and notifications were {settled} in an earlier attempt, and stay as they are.")
         wants_users = with_users and not params.folder and settled != DECLINED
         newest = _read_household(mounted, snapshots, snapshot) if wants_users else None
         has_access = _confirm(None if settled else newest, overwrites=params.overwrites, yes=yes)
@@ -242,7 +242,7 @@ def _read_household(
     """Return the configuration of its pool's newest complete snapshot, so that old files bring back no removed user."""
     newest = repository.newest_of_pool(snapshots, chosen.pool_ids)
     if newest is None:
-        say("Warning: no snapshot of this pool is complete, so no users, keys or notifications are restored.")
+        say("Warning: no snapshot of this pool is complete, so no users, access keys or notifications are restored.")
         return None
     if newest != chosen:
         say(f"The newest complete one, {newest.describe()}, decides on the users.")
@@ -261,7 +261,9 @@ def _confirm(newest: Configuration | None, *, overwrites: bool, yes: bool) -> bo
         say(f"- {line}")
     actions = ["restore all of these with the files"] if lines else []
     if overwrites:
-        actions.append(f"replace the pool's files{', users, keys' if lines else ''} and settings where they differ")
+        actions.append(
+            f"replace the pool's files{', users, access keys' if lines else ''} and settings where they differ"
+        )
     if actions:
         confirm(", and ".join(actions), yes=yes)
     return bool(lines)
