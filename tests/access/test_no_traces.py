@@ -121,6 +121,7 @@ async def test_a_user_changes_nothing_outside_the_folders_that_they_may_write_to
     browser = await first_user(house)
     await second_user(house)
     link_id = (await house.run("link_list"))["links"][0]["id"]
+    await house.node.trash.expire()  # or its periodic task may release the replaced versions during the requests
     before = dict(house.node.engine.version_vector())
     forms = [
         ("/account/keys/remove", {"name": "two.phone"}),
