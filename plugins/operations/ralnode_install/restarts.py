@@ -22,6 +22,7 @@ from ralnode.internal.system import units
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.step import Step
 from ralnode.status.safety import is_safe
+from ralnode.util.phrases import join_words
 from ralnode_install import node_units
 from ralnode_install.plan import Plan
 from ralnode_install.running_mounts import DELETED
@@ -132,11 +133,17 @@ def wait_for_pool(layout: Layout) -> str:
         if is_safe(status.health):
             return "The pool is ready for the upgrade of the next machine."
         if time.monotonic() >= deadline:
-            return (
-                f"The pool is not ready for the upgrade of the next machine. {status.sentence} "
-                "Continue once `sudo ralnode status` says healthy."
-            )
+            return _describe_unready(status)
         time.sleep(_POLL_SECONDS)
+
+
+def _describe_unready(status: ClusterStatus) -> str:
+    offline = [node.name for node in status.storing_nodes if not node.liveness.is_live]
+    advice = f"Start {join_words(offline)}, and continue" if offline else "Continue"
+    return (
+        f"The pool is not ready for the upgrade of the next machine. {status.sentence} "
+        f"{advice} once `sudo ralnode status` says healthy."
+    )
 
 
 def _executable_of(pid: str) -> str:

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from ralnode.api import UnavailableError
+from ralnode.api import Health, Liveness, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.internal.system.layout import Layout
 from ralnode.internal.system.units import program_for_units
@@ -19,6 +19,15 @@ def test_an_upgrade_is_under_way_while_the_machines_run_different_releases(monke
     monkeypatch.setattr(NodeClient, "ask", Mock(side_effect=[status, UnavailableError("no node is running")]))
     assert restarts.has_mixed_releases(Layout(tmp_path)) == is_mixed
     assert not restarts.has_mixed_releases(Layout(tmp_path))
+
+
+def test_a_pool_that_is_not_ready_for_the_next_upgrade_names_its_offline_machine(monkeypatch, tmp_path):
+    states = {"attic": Liveness.ALIVE, "garage": Liveness.DEAD, "shed": Liveness.LEFT}
+    nodes = [SimpleNamespace(name=name, host=name, liveness=state) for name, state in states.items()]
+    status = SimpleNamespace(nodes=nodes, storing_nodes=nodes, health=Health.AT_RISK, sentence="Copying 5 folders.")
+    monkeypatch.setattr(NodeClient, "ask", Mock(return_value=status))
+    monkeypatch.setattr(restarts, "_RECOVERY_SECONDS_MAX", 0)
+    assert "Start garage and shed, and continue once" in restarts.wait_for_pool(Layout(tmp_path))
 
 
 @pytest.mark.parametrize("installed", ["opt/ralnode/ralnode", "usr/lib/ralnode/ralnode"])
