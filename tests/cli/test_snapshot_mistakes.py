@@ -48,6 +48,20 @@ def test_a_misplaced_reference_to_a_snapshot_is_explained(nas):
     assert "renamed@" not in fails(nas, NotFoundError, "undelete", "other@later")
 
 
+def test_a_space_in_place_of_the_at_sign_restores_nothing(nas):
+    nas.add("app", {"later": b"later"})
+    nas.run("rm", "app/later")
+    for moment in ("before", "now"):
+        assert f"ralnode undelete app@{moment}" in fails(nas, UsageError, "undelete", "app", moment)
+    assert "ralnode undelete FOLDER@NAME" in fails(nas, UsageError, "snapshot", "restore", "app", "before")
+    assert nas.read("app") == {"db": b"old"}
+
+    nas.add("before", {"file": b"text"})
+    nas.run("rm", "before", "--yes")
+    nas.run("undelete", "app", "before")
+    assert nas.read("app").keys() == {"db", "later"} and nas.read("before") == {"file": b"text"}
+
+
 def test_a_snapshot_is_not_taken_for_a_mistyped_name_or_time(nas):
     for command in (["show"], ["ls", "--cid"], ["export"]):
         assert "app@before is a snapshot" in fails(nas, UsageError, *command, "app@before")

@@ -52,7 +52,9 @@ def command(
                 f"give the folder and the name as two arguments: ralnode snapshot {action} {argument(path)} {argument(name)}"
             )
         case _:
-            raise UsageError("say one of: add FOLDER NAME, list, remove FOLDER NAME")
+            raise UsageError(
+                "say one of: add FOLDER NAME, list, remove FOLDER NAME. To restore one: ralnode undelete FOLDER@NAME"
+            )
 
 
 def _format_added(answer: SnapshotAnswer) -> RenderableType:

@@ -11,7 +11,7 @@ from typing import Annotated, Final
 import typer
 from rich.text import Text
 
-from ralnode.api import NotFoundError, RalnodeError, RefusedError
+from ralnode.api import NotFoundError, RalnodeError, RefusedError, UsageError
 from ralnode.api.tree_answers import BroughtBackAnswer
 from ralnode.cli.advice import with_sudo
 from ralnode.cli.client import NodeClient
@@ -57,6 +57,8 @@ def command(
       ralnode ls --deleted                       what there is
     """
     client = node_client(ctx)
+    if len(paths) == 2:
+        _refuse_separate_moment(client, *paths)
     failures: list[RalnodeError] = []
     options = {"trash_later": trash_later} | ({"partial": True} if partial else {})
     for path in paths:
@@ -68,6 +70,26 @@ def command(
         show(ctx, answer, functools.partial(_format, reference=path, trash_later=trash_later))
     if failures:
         raise type(failures[0])("\n".join(map(str, failures)))
+
+
+def _refuse_separate_moment(client: NodeClient, first: str, second: str) -> None:
+    """Raise UsageError if the second argument is no path, but a time or a snapshot of the first.
+
+    The first path would otherwise get its deleted files back, which looks like the restore that was meant.
+    """
+    reference = f"{first.rstrip('/')}@{second}"
+    if not _is_known(client, "log", second) and _is_known(client, "walk", reference):
+        raise UsageError(
+            f"{clean(second)} is no path. Nothing was changed. Did you mean: ralnode undelete {argument(reference)}"
+        )
+
+
+def _is_known(client: NodeClient, command: str, path: str) -> bool:
+    try:
+        client.command(command, {"path": path})
+    except RalnodeError:
+        return False
+    return True
 
 
 def _restore(client: NodeClient, path: str, options: Mapping[str, bool], *, yes: bool) -> BroughtBackAnswer:
