@@ -1,5 +1,8 @@
 """A node that is full, or beyond its capacity, still reaches its share and frees what was erased."""
 
+import os
+import shutil
+
 import pytest
 from disks.file_systems import Disks, fill
 from pools.home_nodes import Home, add, know_each_other, whole
@@ -7,6 +10,7 @@ from waits import until
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
+from ralnode.api.problems import DISK_FILLED
 
 pytestmark = pytest.mark.slow
 QUICK = {"node.repair_grace": "2s", "node.repair_grace_last_copy": "1s"}
@@ -74,6 +78,21 @@ async def test_a_node_whose_disk_another_program_has_filled_frees_an_erased_file
             await until(lambda: len(b.engine.content_set) == 2)
             await a.api.command("rm", {"path": "film", "now": True})
             await until(lambda: b.storage.usage().block_count < 5)
+
+
+async def test_a_disk_below_its_floor_is_reported_although_no_copy_waits_for_it(tmp_path):
+    home = Home(tmp_path)
+    with Disks(tmp_path) as disks:
+        disk = disks.mount("ext4")
+        on_disk = {"node.data_dir": str(disk / "b"), "node.disk_floor": "32 MB"}
+        async with home.node("a", "250 MB") as a, home.node("b", "250 MB", **on_disk) as b:
+            await until(lambda: know_each_other(a, b) and is_whole(a, b))
+            with (disk / "filler").open("wb") as filler:
+                os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(disk).free - 16 * MIB)
+            await until(lambda: [each.kind for each in b.engine.me.problems], equals=[DISK_FILLED])
+            await until(lambda: "On b, 1 disk is full" in a.status().sentence)
+            (disk / "filler").unlink()
+            await until(lambda: is_whole(a, b) and not b.engine.me.problems)
 
 
 async def test_both_machines_mark_only_the_file_that_overfilled_the_pool(tmp_path, monkeypatch):
