@@ -171,20 +171,18 @@ class CatchUp:
         elif unheard := self.contact.unheard_peers():
             absent = unheard - self._online
             names = tuple(sorted(info.name for info in self._engine.nodes() if info.id in absent))
-            since = self._format_last_contact()
+            since = _format_time(self.contact.unix_ms)
             text = f"those made on {', '.join(names) or 'other machines'} since {since}"
             yield Problem(NAMES_IN_DOUBT, text=text, machines=names, since=since)
             if self.withholds_list():
                 yield Problem(LIST_WITHHELD)
 
     def mark_unheard(self, past: PastState) -> PastState:
-        """Return the state with `unheard_since`, if its time is after the last contact with peers that are unheard."""
-        if not self.contact.unheard_peers() or past.time_unix_ms <= self.contact.unix_ms:
+        """Return the state with `unheard_since`, if this node may lack changes from before its time."""
+        complete_until_ms = self.contact.complete_until_ms()
+        if complete_until_ms is None or past.time_unix_ms <= complete_until_ms:
             return past
-        return replace(past, unheard_since=self._format_last_contact())
-
-    def _format_last_contact(self) -> str:
-        return f"{datetime.fromtimestamp(self.contact.unix_ms / 1000).astimezone():%Y-%m-%d %H:%M %Z}"
+        return replace(past, unheard_since=_format_time(complete_until_ms))
 
     # --- falling behind -----------------------------------------------------------------------------------------------
 
@@ -314,3 +312,7 @@ class CatchUp:
 
     def _is_other_storing_machine(self, peer: NodeId) -> bool:
         return not self._is_laptop(peer) and not is_on_this_machine(self._engine, peer)
+
+
+def _format_time(unix_ms: int) -> str:
+    return f"{datetime.fromtimestamp(unix_ms / 1000).astimezone():%Y-%m-%d %H:%M %Z}"

@@ -86,6 +86,18 @@ class LastContact:
             return frozenset()
         return storing_members(self._engine) & self._unheard
 
+    def complete_until_ms(self) -> int | None:
+        """Return the time after which this node may lack changes, or None if it lacks none.
+
+        Beside the unheard peers, those count that have gone offline, since they may only be cut off.
+        """
+        members = storing_members(self._engine)
+        times = [self.unix_ms] if self.unheard_peers() else []
+        for peer, seen_unix_ms in self._heard.items():
+            if peer in members and self._engine.liveness(peer) is Liveness.DEAD:
+                times.append(seen_unix_ms)
+        return min(times, default=None)
+
     def note_absence(self) -> None:
         """Note that the node has been stopped or suspended for so long that any peer may have run meanwhile."""
         self._heard.clear()

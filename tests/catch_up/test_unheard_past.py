@@ -48,10 +48,14 @@ async def test_only_a_moment_after_the_last_contact_is_doubted(pool, monkeypatch
     a, b = await pool.start_together("a", "b")
     await pool.write(b, "one")
     await until(lambda: "notes" in a.engine.content_set.entries)
+    await until(lambda: b.identity.id in a.catch_up.contact.heard_peers())
     earlier = now()
-    await pool.stop("b")
-    await until(lambda: not a.engine.live_others())
     assert not any(await warnings_about(a, now(), capsys))
+    a.catch_up.renew_contact()
+    await pool.stop("b")  # a cannot tell this from a cut cable
+    await until(lambda: not a.engine.live_others())
+    assert await warnings_about(a, now(), capsys) == [True] * 6
+    assert not any(await warnings_about(a, earlier, capsys))
 
     await pool.write(a, "two")
     await pool.stop("a")
