@@ -3,7 +3,7 @@
 import errno
 import os
 import stat
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import pytest
 from mounting.clients import MIB, RawMount, contents, fails_with, opened, wait_until_known, write_synced
@@ -141,6 +141,30 @@ def test_an_open_file_does_not_follow_a_move_into_a_wastebasket_that_is_made_els
         rename(home.here.node, f"{name}/a", f"{name}/.Trash")
         file.write(b"mine")
     assert home.here.node.read(name) == {"a/f": b"mine"}
+
+
+@needs_fuse
+@pytest.mark.parametrize("is_renamed", [True, False], ids=["renamed", "deleted"])
+def test_a_program_does_not_make_its_working_folder_again_without_its_permissions(home, name, is_renamed):
+    node, private, outside = home.here.node, home.here / f"{name}/private", home.here / f"{name}/outside"
+    private.mkdir(0o700)
+    outside.write_text("secret")
+    with ExitStack() as stack:
+        folder = os.open(private, os.O_DIRECTORY)
+        stack.callback(os.close, folder)
+        if is_renamed:
+            rename(node, f"{name}/private", f"{name}/renamed")
+        else:
+            node.ask("rm", path=f"{name}/private")
+        for create in (
+            lambda: os.close(os.open("file", os.O_CREAT | os.O_WRONLY, dir_fd=folder)),
+            lambda: os.mkdir("folder", dir_fd=folder),
+            lambda: os.symlink("target", "link", dir_fd=folder),
+            lambda: os.rename(outside, "moved", dst_dir_fd=folder),
+        ):
+            with fails_with(errno.ESTALE):
+                create()
+    assert names(node, name) == (["outside", "renamed"] if is_renamed else ["outside"])
 
 
 @needs_fuse

@@ -67,7 +67,7 @@ class FileHandlers:
     async def create(self, request: Request, flags: int, mode: int, name: bytes) -> bytes:
         """Create a file in memory. Its first `close` or `fsync` commits it."""
         attributes = Attributes(stat.S_IFREG | stat.S_IMODE(mode), time.time_ns())
-        parent, entry = self._names.new_entry(request, name, attributes)
+        parent, entry = await self._names.new_entry(request, name, attributes)
         content = await self._editor.reserve(entry, Target(parent.path(entry.name)))
         inode = self._names.add_new(parent, entry)
         inode.editable().creator_id = request.pid or None  # all callers in another namespace have the id 0

@@ -49,7 +49,7 @@ class CopyingLinkHandler:
     async def link(self, request: Request, source_id: int, name: bytes) -> bytes:
         """Copy a stored file. After ESTALE, the kernel looks the source up and tries again, unseen by the program."""
         source = self.inodes[source_id]
-        parent, named = self.names.new_entry(request, name, source.entry.attributes)
+        parent, named = await self.names.new_entry(request, name, source.entry.attributes)
         await _wait_for_release(source)
         async with source.editable().lock:
             _check_source(source)
