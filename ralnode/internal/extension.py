@@ -134,6 +134,9 @@ class NodeExtension:
         """Return the contents that programs have open, as of a moment after this call. Raise UnavailableError in doubt."""
         return ()
 
+    async def check_restore(self, path: str) -> None:
+        """Raise RefusedError if an earlier state of a file or folder must not be restored now."""
+
     def metrics(self) -> Iterable[Metric]:
         """Return samples for /metrics, without IO."""
         return ()

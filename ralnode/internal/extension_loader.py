@@ -32,6 +32,7 @@ BUNDLED_COMMANDS: Final = {
     "offsite.snapshots": "offsite",
     "unstored": "mount",
     "large_attributes": "mount",
+    "written_files": "mount",
     "watched_originals": "watch",
     "smb_shares": "smb",
     "smb_register": "smb",
@@ -132,6 +133,11 @@ class Extensions:
         for extension in self:
             roots.update(await extension.open_contents())
         return roots
+
+    async def check_restore(self, path: str) -> None:
+        """Raise the RefusedError of any extension that objects to a restore at a path."""
+        for extension in self:
+            await extension.check_restore(path)
 
     async def check_watch(self, node: NodeAccess) -> None:
         """Report a problem if a folder is configured or saved for watching. It lasts while `awaits_watchers` is set, or

@@ -181,7 +181,7 @@ class History:
             raise UsageError(
                 "to move later files to the trash, give a time, as in photos@yesterday. Nothing was changed"
             )
-        unasked = () if time_ms is None else await self._namespace.prepare_restore(partial=partial)
+        unasked = () if time_ms is None else await self._namespace.prepare_restore(path, partial=partial)
         if time_ms is not None and is_admin and not source:
             source = await self._namespace.read(lambda txn: txn.earlier_path(path, time_ms))
 

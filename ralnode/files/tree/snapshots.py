@@ -158,7 +158,7 @@ class SnapshotPath:
     async def restore(self, *, partial: bool, may_discard: bool) -> BroughtBackAnswer:
         """Make the path as it is in the snapshot; see `restore_snapshot`."""
         namespace = self.namespace
-        unasked = await namespace.prepare_restore(partial=partial)
+        unasked = await namespace.prepare_restore(self.path, partial=partial)
         files = await self._files_to_restore()
         await namespace.prepare(self.path)
         unreadable = await namespace.replacements.unreadable_among(files.rows)

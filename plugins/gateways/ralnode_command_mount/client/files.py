@@ -120,6 +120,10 @@ class FileHandlers:
             outdated.entry = current.entry
             await self._session.drop_pages(outdated.id)
 
+    def written_paths(self) -> list[str]:
+        """Return the paths of the files that programs have open for writing."""
+        return [each.path() for each in self.open_inodes if each.editable().writer_count and not each.is_unlinked]
+
     def _opened(self, inode: Inode, handle: int) -> bytes:
         (edits := inode.editable()).open_count += 1
         if handle == _WRITING:

@@ -21,10 +21,12 @@ from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode.internal.jobs import Job
 from ralnode_command_mount.control_messages import SOCKET_ROUTE, UnstoredAnswer
+from ralnode_command_mount.node import written_files
 from ralnode_command_mount.node.mount_processes import MountProcesses
 from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
 from ralnode_command_mount.node.write_marks import SMB_PULL, WriteMarks
+from ralnode_command_mount.node.written_files import WrittenAnswer, WrittenParams
 
 if TYPE_CHECKING:
     from ralnode_command_mount.node.server import MountServer
@@ -47,6 +49,12 @@ async def unstored(node: NodeAccess, params: UnstoredParams) -> UnstoredAnswer:
     return answer
 
 
+async def list_written(node: NodeAccess, params: WrittenParams) -> WrittenAnswer:
+    """List the files at or below a path that stay open for writing in a mount of this node."""
+    (extension,) = (each for each in node.extensions if isinstance(each, MountExtension))
+    return WrittenAnswer(tuple(await extension.wait_until_closed(params.path)))
+
+
 async def allow_large_attributes(node: NodeAccess, _params: object) -> dict[str, object]:
     """Give every file more room for extended attributes and SMB streams."""
     await node.admin.require_feature(LARGE_FACTS, "more room for SMB streams")
@@ -59,6 +67,7 @@ class MountExtension(NodeExtension):
     commands = (
         NodeCommand("unstored", unstored, UnstoredParams, from_peer=True),
         NodeCommand("large_attributes", allow_large_attributes),
+        NodeCommand(written_files.COMMAND, list_written, WrittenParams, from_peer=True),
         SMB_PULL,
     )
 
@@ -101,6 +110,16 @@ class MountExtension(NodeExtension):
         if self._processes.running():
             raise UnavailableError("a mount has not connected since the node's start")
         return ()
+
+    async def wait_until_closed(self, path: str) -> list[str]:
+        """Return the files at or below a path that a mount still has open for writing after a short wait."""
+        if self._server is None:
+            return []
+        return await self._server.open_files.wait_until_closed(path, written_files.CLOSE_SECONDS)
+
+    @override
+    async def check_restore(self, path: str) -> None:
+        await written_files.refuse_if_written(self.node, path)
 
     @override
     def routes(self) -> Iterable[Route]:

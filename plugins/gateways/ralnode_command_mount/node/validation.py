@@ -20,6 +20,7 @@ from ralnode_command_mount.messages import (
     PAGE_ENTRIES,
     REASON_CHARS_MAX,
     UNSTORED_MAX,
+    WRITTEN_PATHS_MAX,
     Anchor,
     Attributes,
     Borrow,
@@ -28,6 +29,7 @@ from ralnode_command_mount.messages import (
     Hello,
     List,
     Locate,
+    Pin,
     Read,
     Reclaim,
     Report,
@@ -74,6 +76,8 @@ def check_values(request: Any) -> None:
             is_valid &= bool(draft.path) and all(map(_is_leaf, draft.staged))
     elif isinstance(request, Reserve):
         is_valid &= max(request.new_bytes, request.unstaged_bytes) <= request.size_bytes <= FILE_BYTES_MAX
+    elif isinstance(request, Pin):
+        is_valid &= len(request.written) <= WRITTEN_PATHS_MAX and all(map(_is_text, request.written))
     elif isinstance(request, Report):
         is_valid &= len(request.files) <= UNSTORED_MAX
         is_valid &= all(

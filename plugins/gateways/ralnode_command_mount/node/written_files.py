@@ -1,0 +1,60 @@
+"""Refuses a restore while a program has a file in its way open for writing, through a mount of any machine.
+
+That program would go on writing beside the restored files. A database's log would then return next to an older database.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import Final, cast
+
+from ralnode.api import NodeId, RalnodeError, RefusedError
+from ralnode.control.access import ControlAccess
+from ralnode.control.commands import registry
+from ralnode.dag.cid import peer_id
+from ralnode.internal.extension import NodeAccess
+from ralnode.protocol.jsonable import from_jsonable
+from ralnode.util.phrases import listed
+
+COMMAND: Final = "written_files"
+CLOSE_SECONDS: Final = 5.0
+"""The time for which a node waits until its mounts report the files as closed. They report every three seconds."""
+_ANSWER_SECONDS: Final = CLOSE_SECONDS + 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class WrittenParams:
+    """The parameters of the control command `written_files`."""
+
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
+class WrittenAnswer:
+    """The files at or below the requested path that stay open for writing in the mounts of one node."""
+
+    paths: tuple[str, ...]
+
+
+async def refuse_if_written(node: NodeAccess, path: str) -> None:
+    """Raise RefusedError if an online machine has a file at or below a path open for writing."""
+    machines = [node.engine.me.id, *node.engine.live_others()]
+    answers = await asyncio.gather(*(_ask(node, machine, path) for machine in machines))
+    names = {info.id: info.name for info in node.engine.nodes()}
+    for machine, paths in zip(machines, answers, strict=True):
+        if paths:
+            raise RefusedError(
+                f"a program on {names.get(machine, 'another machine')} has {listed(paths)} open for writing, and "
+                "could spoil the restored files. Nothing was changed. Stop that program, or close its files over SMB"
+            )
+
+
+async def _ask(node: NodeAccess, machine: NodeId, path: str) -> tuple[str, ...]:
+    """Return no paths for a machine that does not answer, since a restore must work while one is down."""
+    try:
+        async with asyncio.timeout(_ANSWER_SECONDS):
+            answer = await registry.dispatch(cast("ControlAccess", node), COMMAND, {"path": path}, peer_id(machine))
+        return from_jsonable(WrittenAnswer, answer).paths
+    except RalnodeError, OSError:
+        return ()
