@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from waits import LIMIT_SECONDS, watching
 
@@ -18,11 +19,15 @@ from pools.local_adds import add_path
 from ralnode.api import Source
 from ralnode.api.problems import NAMES_BEHIND
 from ralnode.control.commands.mutations import join_code
+from ralnode.core import limits
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import PluginSet, load
 from ralnode.files.ingest import AddOptions
 from ralnode.node.node import Node
+
+_STOP_LIMITS = dict.fromkeys(["STORE_STOP_SECONDS", "TRANSPORT_STOP_SECONDS"], 10.0)
+"""A real node gives these steps up sooner, and exits. Here their files would stay open, and fail a later test."""
 
 
 class Home:
@@ -69,8 +74,9 @@ class Home:
             opened.set_result(node)
 
         node = self.create(name, capacity, **flags)
-        task = asyncio.create_task(node.run(on_open))
-        await asyncio.wait([task, opened], timeout=LIMIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        with patch.multiple(limits, **_STOP_LIMITS):  # the node reads them while it opens
+            task = asyncio.create_task(node.run(on_open))
+            await asyncio.wait([task, opened], timeout=LIMIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         if task.done():
             task.result()
         opened.result()
