@@ -144,7 +144,10 @@ async def test_three_unequal_machines_are_filled_freed_and_enlarged_by_their_adv
         await until(lambda: large.status().health in (Health.HEALTHY, Health.FULL) and large.engine.copies().is_whole)
         assert [each.kind for each in large.status().findings] == ["almost full"]
 
-        await put(large, "films/a", 20 * MB)  # the large machine stores it, and reports the missing copies
+        with pytest.raises(StorageFullError):  # it would fit the large machine, but its second copy fits nowhere
+            await put(large, "films/a", 20 * MB)
+        await large.api.add(Content("films/a", 20 * MB, copies=1), noise(20 * MB))
+        await large.api.command("set", {"path": "films/a", "settings": {"copies": 2}})
         await large.tree.move("photos/b", "photos/c")
         await large.tree.delete("photos/a")
         await reaches(Health.NO_ROOM, large)
