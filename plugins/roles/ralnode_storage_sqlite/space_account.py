@@ -174,8 +174,13 @@ class SpaceAccount:
             disk_total_bytes=self.disk_total_bytes,
             read_only_reason=self.faults.read_only_reason,
             unreadable_reason=self.faults.unreadable_reason,
-            full_reason=self.faults.full_write,
+            full_reason=self.faults.full_write or self._floor_reason(),
         )
+
+    def _floor_reason(self) -> str:
+        """Say that the disk is below its floor, unless evicting the cache would make up for that."""
+        is_below = self.disk_total_bytes and self.disk_free_bytes + self.cache.bytes < self.disk_floor_bytes
+        return "it has less free space than `[node] disk_floor`" if is_below else ""
 
     def _content_room_bytes(self) -> int:
         """Estimate `Usage.room_bytes`: the content stored now, plus as many more blocks of the average size as fit.

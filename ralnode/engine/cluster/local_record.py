@@ -125,7 +125,7 @@ class LocalRecord:
             yield Problem(READ_ONLY, text=state.usage.read_only_reason)
         elif state.usage.full_reason:
             yield Problem(DISK_FILLED, text=state.usage.full_reason)
-        elif self._is_disk_filled():
+        elif state.space_offer.is_closed and (state.fetcher.is_disk_short or state.fetcher.room_bytes > 0):
             yield Problem(DISK_FILLED)
         if lost_count := state.losses.lost_copy_count():
             yield Problem(COPIES_LOST, lost_count, is_transient=True)
@@ -133,13 +133,6 @@ class LocalRecord:
             yield Problem(UNREACHABLE, len(unreachable), listed(sorted(map(state.name, unreachable))))
         if stuck := [each for each in state.failed_delta_pulls.lasting().items() if each[0] not in unreachable]:
             yield Problem(NAMES_STUCK, len(stuck), f"{state.name(stuck[0][0])}: {stuck[0][1]}")
-
-    def _is_disk_filled(self) -> bool:
-        """Tell whether the disk is at its floor or refuses blocks, although the capacity has room."""
-        state = self._state
-        if state.fetcher.is_disk_short:
-            return state.space_offer.is_closed or not state.usage.disk_free_bytes
-        return state.space_offer.is_closed and state.fetcher.room_bytes > 0
 
     def copies(self) -> ReplicaSummary:
         """Return the state of the pool's replicas, according to the nodes' reports."""
