@@ -89,7 +89,7 @@ class LastContact:
     def complete_until_ms(self) -> int | None:
         """Return the time after which this node may lack changes, or None if it lacks none.
 
-        Beside the unheard peers, those count that have gone offline, since they may only be cut off.
+        Peers that have gone offline since this node's latest absence count too, since they may only be cut off.
         """
         members = storing_members(self._engine)
         times = [self.unix_ms] if self.unheard_peers() else []

@@ -56,7 +56,7 @@ class Waker:
         if units.show(unit, "UnitFileState") != "enabled" or self._is_stopped_by_owner(unit):
             sys.stderr.write(f"{unit} stays off, because it was stopped or disabled\n")
             return
-        sys.stderr.write(f"starting {unit}, because its disk or its disk key is back\n")
+        sys.stderr.write(f"starting {unit}, because its disk or the disk key is back\n")
         units.systemctl("reset-failed", unit, may_fail=True)
         units.systemctl("restart", "--no-block", unit, may_fail=True)
 

@@ -80,7 +80,7 @@ def _refuse_separate_moment(client: NodeClient, first: str, second: str) -> None
     reference = f"{first.rstrip('/')}@{second}"
     if not _is_known(client, "log", second) and _is_known(client, "walk", reference):
         raise UsageError(
-            f"{clean(second)} is no path. Nothing was changed. Did you mean: ralnode undelete {argument(reference)}"
+            f"{clean(second)} is not a file or folder. Nothing was changed. Did you mean: ralnode undelete {argument(reference)}"
         )
 
 
