@@ -20,6 +20,7 @@ from ralnode.api.errors import (
     UnavailableError,
     for_people,
 )
+from ralnode.api.past import FilesInUseError
 from ralnode.api.policy import QuotaError
 from ralnode.util.filenames import is_equivalent
 from ralnode.util.folders import is_within
@@ -48,6 +49,7 @@ class Right(StrEnum):
 
 _REDACTED_MESSAGES: Final[tuple[tuple[type[RalnodeError], str], ...]] = (
     (NotFoundError, "there is no such file, folder or earlier version"),
+    (FilesInUseError, "a file there is open for writing. Nothing was changed. Close it on every device, or ask an admin"),
     (QuotaError, "this does not fit the folder's quota. Nothing was stored. Deleted files count too; ask an admin for room"),
     (StorageFullError, "the pool has no room for this. Nothing was stored. Tell an admin"),
     (UnavailableError, "a machine that is needed does not answer. Try again later, and check whether a change was made"),

@@ -88,6 +88,10 @@ class MixedRestoreError(RefusedError):
         self.mixture = mixture
 
 
+class FilesInUseError(RefusedError):
+    """A restore would change files that a program has open for writing. Nothing was changed."""
+
+
 class _HasPast(Protocol):
     past: PastState | None
 

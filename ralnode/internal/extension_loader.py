@@ -32,7 +32,7 @@ BUNDLED_COMMANDS: Final = {
     "offsite.snapshots": "offsite",
     "unstored": "mount",
     "large_attributes": "mount",
-    "written_files": "mount",
+    "files_in_use": "mount",
     "watched_originals": "watch",
     "smb_shares": "smb",
     "smb_register": "smb",

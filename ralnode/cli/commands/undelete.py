@@ -43,8 +43,8 @@ def command(
     """With a time, what was there then becomes the newest version; what is there now is kept as an older one. Files that came
     later are counted and stay, unless you give --trash-later.
 
-    If files of that time are missing, or later files would stay beside a replaced one, or a program has files there open
-    for writing, nothing changes and the exit code is 77.
+    If files of that time are missing, or later files would stay beside a replaced one, nothing changes and the exit code
+    is 77. The same holds while a program has one of the files open for writing.
 
     A snapshot's name in place of TIME implies --trash-later. It asks first if a keep of 0 would lose present files.
 

@@ -26,7 +26,7 @@ from ralnode_command_mount.client.reports import Reports
 from ralnode_command_mount.fuse import abi, callers
 from ralnode_command_mount.fuse.abi import Request
 from ralnode_command_mount.fuse.session import Answer, Session
-from ralnode_command_mount.messages import LEAF_BYTES, MISSING_ROOT, Attributes
+from ralnode_command_mount.messages import LEAF_BYTES, MISSING_ROOT, Attributes, Locate
 
 T = TypeVar("T")
 _READING, _WRITING = 0, 1
@@ -120,9 +120,10 @@ class FileHandlers:
             outdated.entry = current.entry
             await self._session.drop_pages(outdated.id)
 
-    def written_paths(self) -> list[str]:
-        """Return the paths of the files that programs have open for writing."""
-        return [each.path() for each in self.open_inodes if each.editable().writer_count and not each.is_unlinked]
+    def list_in_use(self) -> list[Locate]:
+        """List the files that programs have open for writing."""
+        inodes = [each for each in self.open_inodes if each.editable().writer_count and not each.is_unlinked]
+        return [Locate(each.path(), self._editor.anchors.of(each)) for each in inodes]
 
     def _opened(self, inode: Inode, handle: int) -> bytes:
         (edits := inode.editable()).open_count += 1

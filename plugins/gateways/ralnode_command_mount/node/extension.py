@@ -6,10 +6,11 @@ The socket is made when the first mount asks for it, so a node without mounts ne
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, override
+from typing import TYPE_CHECKING, Final, override
 
 from starlette.requests import Request
 from starlette.responses import JSONResponse
@@ -20,16 +21,19 @@ from ralnode.api.problems import Problem
 from ralnode.engine.cluster.features import LARGE_FACTS
 from ralnode.internal.extension import NodeAccess, NodeExtension
 from ralnode.internal.jobs import Job
+from ralnode.util.folders import is_within
 from ralnode_command_mount.control_messages import SOCKET_ROUTE, UnstoredAnswer
-from ralnode_command_mount.node import written_files
+from ralnode_command_mount.node import restore_guard
 from ralnode_command_mount.node.mount_processes import MountProcesses
+from ralnode_command_mount.node.restore_guard import InUseAnswer, InUseParams
 from ralnode_command_mount.node.unit_monitor import UnitMonitor
 from ralnode_command_mount.node.unstored import UnstoredFiles
 from ralnode_command_mount.node.write_marks import SMB_PULL, WriteMarks
-from ralnode_command_mount.node.written_files import WrittenAnswer, WrittenParams
 
 if TYPE_CHECKING:
     from ralnode_command_mount.node.server import MountServer
+
+_POLL_SECONDS: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +53,10 @@ async def unstored(node: NodeAccess, params: UnstoredParams) -> UnstoredAnswer:
     return answer
 
 
-async def list_written(node: NodeAccess, params: WrittenParams) -> WrittenAnswer:
+async def files_in_use(node: NodeAccess, params: InUseParams) -> InUseAnswer:
     """List the files at or below a path that stay open for writing in a mount of this node."""
     (extension,) = (each for each in node.extensions if isinstance(each, MountExtension))
-    return WrittenAnswer(tuple(await extension.wait_until_closed(params.path)))
+    return InUseAnswer(tuple(await extension.find_in_use(params.path)))
 
 
 async def allow_large_attributes(node: NodeAccess, _params: object) -> dict[str, object]:
@@ -67,7 +71,7 @@ class MountExtension(NodeExtension):
     commands = (
         NodeCommand("unstored", unstored, UnstoredParams, from_peer=True),
         NodeCommand("large_attributes", allow_large_attributes),
-        NodeCommand(written_files.COMMAND, list_written, WrittenParams, from_peer=True),
+        NodeCommand(restore_guard.COMMAND, files_in_use, InUseParams, from_peer=True),
         SMB_PULL,
     )
 
@@ -111,15 +115,23 @@ class MountExtension(NodeExtension):
             raise UnavailableError("a mount has not connected since the node's start")
         return ()
 
-    async def wait_until_closed(self, path: str) -> list[str]:
-        """Return the files at or below a path that a mount still has open for writing after a short wait."""
-        if self._server is None:
-            return []
-        return await self._server.open_files.wait_until_closed(path, written_files.CLOSE_SECONDS)
+    async def find_in_use(self, path: str) -> list[str]:
+        """Return the files at or below a path that a mount has open for writing. Wait briefly for them to be closed,
+        and for mounts that are connecting again.
+        """
+        deadline = time.monotonic() + restore_guard.REPORT_SECONDS
+        while True:
+            is_known = self._server.open_files.has_every_report() if self._server else not self._processes.running()
+            found = set()
+            for connection in list(self._server.connections) if self._server else ():
+                found.update(each for each in await connection.paths_in_use() if is_within(each, path))
+            if (is_known and not found) or time.monotonic() >= deadline:
+                return sorted(found)
+            await asyncio.sleep(_POLL_SECONDS)
 
     @override
     async def check_restore(self, path: str) -> None:
-        await written_files.refuse_if_written(self.node, path)
+        await restore_guard.refuse_if_in_use(self.node, path)
 
     @override
     def routes(self) -> Iterable[Route]:

@@ -1,7 +1,6 @@
 """Collects which contents the mounts of a node have open, from the `Pin` request that each sends every three seconds.
 
 A version that left the trash before it could be pinned is only cache. An erasure asks here before it deletes such cache.
-A restore asks which files are open for writing.
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import Root, UnavailableError
-from ralnode.util.folders import is_within
 
 _WAIT_SECONDS: Final = 15.0
 _RECONNECT_SECONDS: Final = 5.0
@@ -25,7 +23,6 @@ _POLL_SECONDS: Final = 0.1
 class _Reports:
     pid: int
     roots: Collection[Root] = ()
-    written_paths: Collection[str] = ()
     latest_at: float = float("-inf")
     previous_at: float = float("-inf")
     """When the report before the latest arrived. The mount has listed `roots` after that time."""
@@ -42,9 +39,9 @@ class OpenFiles:
     def note_connected(self, connection: object, pid: int = 0) -> None:
         self._reports[connection] = _Reports(pid)
 
-    def note_report(self, connection: object, roots: Collection[Root], written_paths: Collection[str] = ()) -> None:
+    def note_report(self, connection: object, roots: Collection[Root]) -> None:
         previous = self._reports[connection]
-        self._reports[connection] = _Reports(previous.pid, roots, written_paths, time.monotonic(), previous.latest_at)
+        self._reports[connection] = _Reports(previous.pid, roots, time.monotonic(), previous.latest_at)
 
     def note_disconnected(self, connection: object) -> None:
         if self._reports.pop(connection, None) is not None:
@@ -59,15 +56,10 @@ class OpenFiles:
             await asyncio.sleep(_POLL_SECONDS)
         return {root for reports in self._reports.values() for root in reports.roots}
 
-    async def wait_until_closed(self, path: str, seconds_max: float) -> list[str]:
-        """Wait until no file at or below a path is reported as open for writing. Return those that still are."""
-        deadline = time.monotonic() + seconds_max
-        while True:
-            written = {each for reports in self._reports.values() for each in reports.written_paths}
-            found = sorted(each for each in written if is_within(each, path))
-            if not found or time.monotonic() >= deadline:
-                return found
-            await asyncio.sleep(_POLL_SECONDS)
+    def has_every_report(self) -> bool:
+        """Tell whether each running mount has reported since it last connected."""
+        reporting = {reports.pid for reports in self._reports.values() if reports.latest_at > float("-inf")}
+        return reporting >= self._running_pids()
 
     def _have_all_reported(self, since: float) -> bool:
         if time.monotonic() - self._disconnected_at < _RECONNECT_SECONDS:

@@ -43,6 +43,10 @@ class RenameFollower:
         is_displaced = path != request.path and table.exists(split(request.path)[0])
         return Located(anchor, is_displaced)
 
+    def present_path(self, table: Table, file: Locate) -> str:
+        """Return the path to which the changes of an open file go."""
+        return self._place(table, file.path, file.anchor)[0]
+
     def may_concern(self, request: Change) -> bool:
         """Tell whether `follow` may change a request."""
         has_anchor = isinstance(request, Commit | Reserve | SetAttributes) and request.anchor is not None

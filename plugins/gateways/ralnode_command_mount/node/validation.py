@@ -16,11 +16,11 @@ from ralnode.namespace.model.encodings import HIDDEN
 from ralnode_command_mount.messages import (
     BORROWED_LEAVES_MAX,
     FILE_BYTES_MAX,
+    IN_USE_MAX,
     LEAF_BYTES,
     PAGE_ENTRIES,
     REASON_CHARS_MAX,
     UNSTORED_MAX,
-    WRITTEN_PATHS_MAX,
     Anchor,
     Attributes,
     Borrow,
@@ -77,7 +77,10 @@ def check_values(request: Any) -> None:
     elif isinstance(request, Reserve):
         is_valid &= max(request.new_bytes, request.unstaged_bytes) <= request.size_bytes <= FILE_BYTES_MAX
     elif isinstance(request, Pin):
-        is_valid &= len(request.written) <= WRITTEN_PATHS_MAX and all(map(_is_text, request.written))
+        is_valid &= len(request.in_use) <= IN_USE_MAX
+        for file in request.in_use:
+            check_values(file)
+            is_valid &= _is_text(file.path)
     elif isinstance(request, Report):
         is_valid &= len(request.files) <= UNSTORED_MAX
         is_valid &= all(
