@@ -122,7 +122,7 @@ class MountExtension(NodeExtension):
         deadline = time.monotonic() + restore_guard.REPORT_SECONDS
         while True:
             is_known = self._server.open_files.has_every_report() if self._server else not self._processes.running()
-            found = set()
+            found: set[str] = set()
             for connection in list(self._server.connections) if self._server else ():
                 found.update(each for each in await connection.paths_in_use() if is_within(each, path))
             if (is_known and not found) or time.monotonic() >= deadline:
