@@ -9,6 +9,7 @@ from simulator.simulation import NodeSpec, cluster
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
+from ralnode.engine.placement.space_offer import SWAP_BYTES_MIN
 
 pytestmark = pytest.mark.slow
 WITHHELD_BYTES = 3 * MIB
@@ -118,3 +119,19 @@ def test_a_full_node_whose_surplus_has_nowhere_to_go_is_not_said_to_be_copying(p
         c.run(5)
         seen.add((c["n1"].engine.me.activity, c["n0"].engine.status(c["n0"].now).health))
     assert seen == {("full", Health.NO_ROOM)}
+
+
+def test_a_repair_without_room_for_all_copies_leaves_the_reserve_to_writes(parts):
+    c = cluster(1, [NodeSpec(150 * MIB), NodeSpec(210 * MIB), NodeSpec(180 * MIB, name="desktop")], parts)
+    c.run(15)
+    for _ in range(20):
+        assert c.add_source("n0", 10)
+        c.run(10)
+    c.settle()
+    c.crash("desktop")
+    c.run(120)
+    for node in c.up():
+        free_bytes = node.disk.capacity_bytes - node.disk.used_bytes + node.disk.cache_bytes
+        assert SWAP_BYTES_MIN <= free_bytes < 3 * SWAP_BYTES_MIN
+    c.restart("desktop")
+    c.settle()

@@ -115,6 +115,8 @@ class FetchScheduler:
         self._backoffs: dict[NodeId, _Backoff] = {}
         self._usage = Usage(0, 0)
         self._stored_since_usage_bytes = 0
+        self._offer_bytes: int | None = None
+        """The offer within which all replicas must stay, or None if fetches may use the store's reserve."""
         self._refusal = ""
         """The store's latest refusal for lack of space. The store counts more exactly than this class."""
         self._refused_until = 0.0
@@ -244,15 +246,26 @@ class FetchScheduler:
 
     @property
     def room_bytes(self) -> int:
-        """The bytes that may still be requested. Cache counts as free; bytes that are reserved, under way, or stored
+        """The bytes that the store can still take. Cache counts as free; bytes that are reserved, under way, or stored
         since the last measurement do not.
         """
         usage = self._usage
-        under_way = sum(task.left_bytes for task in self._tasks.values())
         free = usage.capacity_bytes - usage.used_bytes + usage.cache_bytes
         if usage.disk_total_bytes:
             free = min(free, usage.disk_free_bytes + usage.cache_bytes - _DISK_MARGIN_BYTES)
-        return free - usage.reserved_bytes - self._stored_since_usage_bytes - under_way
+        return free - usage.reserved_bytes - self._stored_since_usage_bytes - self._under_way_bytes
+
+    @property
+    def _under_way_bytes(self) -> int:
+        return sum(task.left_bytes for task in self._tasks.values())
+
+    def _fetchable_bytes(self) -> int:
+        """Return the bytes that may still be requested. A node without surplus replicas can always fetch its share."""
+        if self._offer_bytes is None:
+            return self.room_bytes
+        figures = self._table.figures()
+        allowed_bytes = max(self._offer_bytes, figures.planned_bytes)
+        return min(self.room_bytes, allowed_bytes - figures.copy_bytes - self._under_way_bytes)
 
     @property
     def is_disk_short(self) -> bool:
@@ -262,7 +275,7 @@ class FetchScheduler:
 
     def _describe_shortage(self, smallest_bytes: int) -> str:
         """Return why not even the smallest block fits, or an empty string if it fits or tasks are still running."""
-        if self._tasks or smallest_bytes <= self.room_bytes:
+        if self._tasks or smallest_bytes <= self._fetchable_bytes():
             return ""
         if self.is_disk_short:
             free = format_size(max(0, self._usage.disk_free_bytes))
@@ -279,13 +292,16 @@ class FetchScheduler:
         now_seconds: float,
         *,
         has_room_for_all: bool = True,
+        offer_bytes: int | None = None,
     ) -> tuple[list[Effect], list[tuple[Peer, HaveRequest]]]:
         """Return new tasks, and the have requests to send. `nodes` are those of the plan, in its order. `likely` are
         the nodes that added files lately, and so have their blocks.
 
         `has_room_for_all` says whether the plan's nodes can hold every replica. If they cannot, this node's
-        surplus replicas may have nowhere to go, so it counts as full although it has some.
+        surplus replicas may have nowhere to go, so it counts as full although it has some. With `offer_bytes`, they count
+        against that offer, so that fetches leave the store's reserve free.
         """
+        self._offer_bytes = offer_bytes
         if not live:
             self.maybe_elsewhere = NO_KEYS
         if now_seconds >= self._retry_at:
@@ -457,8 +473,9 @@ class FetchScheduler:
         """
         share = max(16, -(-len(sizes) // max(1, sharers)))
         filled = np.cumsum(sizes[: min(limits.FETCH_BLOCKS_PER_TASK, share)], dtype=np.int64)
-        fitting = int(np.searchsorted(filled, min(self._task_bytes_max, self.room_bytes), side="right"))
-        return max(fitting, 1 if len(filled) and filled[0] <= self.room_bytes else 0)
+        fetchable_bytes = self._fetchable_bytes()
+        fitting = int(np.searchsorted(filled, min(self._task_bytes_max, fetchable_bytes), side="right"))
+        return max(fitting, 1 if len(filled) and filled[0] <= fetchable_bytes else 0)
 
     def _start(self, keys: Keys, size_bytes: int, holder: NodeId | None) -> int:
         number, self._next_task = self._next_task, self._next_task + 1

@@ -64,8 +64,15 @@ class Replicator:
             since = now.unix_ms - _RECENT_AUTHOR_MS
             state.recent_authors = {node: at for node, at in state.recent_authors.items() if at > since}
             was_full, doubtful_count = bool(state.fetcher.full_reason), len(state.fetcher.maybe_elsewhere)
+            # A repair that cannot be finished must leave the reserve to the writes that come until the member returns.
+            spares_reserve = not plan.has_room_for_all and self._lacks_member()
             fetched, asked = state.fetcher.schedule(
-                live, holders, state.recent_authors, now.seconds, has_room_for_all=plan.has_room_for_all
+                live,
+                holders,
+                state.recent_authors,
+                now.seconds,
+                has_room_for_all=plan.has_room_for_all,
+                offer_bytes=state.me.room_bytes if spares_reserve else None,
             )
             effects += [*fetched, *self._send_have_requests(asked)]
             if len(state.fetcher.maybe_elsewhere) != doubtful_count:
@@ -87,6 +94,12 @@ class Replicator:
         if effects:
             state.record_schedule.record_soon(now)
         return effects
+
+    def _lacks_member(self) -> bool:
+        """Tell whether a storing member of the pool is missing from the plan."""
+        state = self._state
+        members = {info.id for info in state.nodes() if info.takes_copies and state.is_member(info)}
+        return not members.issubset(state.planning.holders)
 
     def count_copies(self, now: Instant) -> list[Effect]:
         """Advance the copy census, which does not depend on `is_due`."""
@@ -213,8 +226,7 @@ class Replicator:
     def room_awaited(self, event: ev.RoomAwaited, now: Instant) -> None:
         """Skip the pauses that gather plans and releases. A node that has met all storing members need not settle."""
         state = self._state
-        members = [info.id for info in state.nodes() if info.takes_copies and state.is_member(info)]
-        if set(members) <= set(state.planning.holders):
+        if not self._lacks_member():
             self._may_release_early = True
         if event.stalled_seconds >= _STALLED_WRITE_SECONDS:
             self._plan_without_offline_nodes(now)
