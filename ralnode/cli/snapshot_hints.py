@@ -38,7 +38,7 @@ def explaining_snapshots(client: NodeClient, paths: Sequence[str]) -> Iterator[N
         yield
     except NotFoundError:
         for path in paths:
-            if _names_snapshot(client, path):
+            if "@" in path and is_known(client, "snapshot_preview", path):
                 raise UsageError(
                     f"{clean(path)} names a snapshot, which rm does not take. "
                     "To remove a snapshot: ralnode snapshot remove FOLDER NAME"
@@ -46,11 +46,10 @@ def explaining_snapshots(client: NodeClient, paths: Sequence[str]) -> Iterator[N
         raise
 
 
-def _names_snapshot(client: NodeClient, path: str) -> bool:
-    if "@" not in path:
-        return False
+def is_known(client: NodeClient, command: str, path: str) -> bool:
+    """Tell whether a control command that only reads finds a path."""
     try:
-        client.command("snapshot_preview", {"path": path})
+        client.command(command, {"path": path})
     except RalnodeError:
         return False
     return True

@@ -19,7 +19,7 @@ from ralnode.cli.confirmation import Yes, confirm
 from ralnode.cli.console import plain
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
-from ralnode.cli.snapshot_hints import name_snapshots
+from ralnode.cli.snapshot_hints import is_known, name_snapshots
 from ralnode.cli.text import argument, clean, count
 from ralnode.protocol.snapshots import RestorePreview
 from ralnode.util.phrases import listed
@@ -78,18 +78,10 @@ def _refuse_separate_moment(client: NodeClient, first: str, second: str) -> None
     The first path would otherwise get its deleted files back, which looks like the restore that was meant.
     """
     reference = f"{first.rstrip('/')}@{second}"
-    if not _is_known(client, "log", second) and _is_known(client, "walk", reference):
+    if not is_known(client, "log", second) and is_known(client, "walk", reference):
         raise UsageError(
             f"{clean(second)} is not a file or folder. Nothing was changed. Did you mean: ralnode undelete {argument(reference)}"
         )
-
-
-def _is_known(client: NodeClient, command: str, path: str) -> bool:
-    try:
-        client.command(command, {"path": path})
-    except RalnodeError:
-        return False
-    return True
 
 
 def _restore(client: NodeClient, path: str, options: Mapping[str, bool], *, yes: bool) -> BroughtBackAnswer:
