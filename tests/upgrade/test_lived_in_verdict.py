@@ -97,16 +97,6 @@ def test_a_refusal_while_a_machine_is_off_needs_an_announcement_for_that_phase()
     assert kinds_found(phase, announcements=[replace(EARLIER, phase="notes")]) == []
 
 
-@pytest.mark.parametrize(
-    ("both_count", "neither_count", "kinds"), [(2, 1, []), (1, 1, [REFUSED]), (2, 0, [REFUSED]), (0, 1, [REFUSED])]
-)
-def test_the_last_writes_into_a_store_that_a_repair_has_filled_may_differ(both_count, neither_count, kinds):
-    writes = [write_at(80, SAFE, SAFE)] * both_count + [write_at(80, SAFE, NO_ROOM)] * 2
-    writes += [write_at(80, NO_ROOM, NO_ROOM)] * neither_count
-    assert kinds_found(phase_of(*writes, is_machine_off=True)) == kinds
-    assert kinds_found(phase_of(*writes)) == [REFUSED]
-
-
 def test_announced_cpu_time_is_excused_only_in_its_phase_and_up_to_its_bound():
     assert kinds_found(phase_of(new_seconds=30), announcements=[DEARER]) == []
     assert kinds_found(phase_of(new_seconds=31), announcements=[DEARER]) == [MORE_CPU]

@@ -54,15 +54,6 @@ class Phase:
         """Return the writes that only the old version has stored safely."""
         return [write for write in self.writes if write.old.is_safe and not write.new.is_safe]
 
-    def has_filled_both_stores(self, machine: str) -> bool:
-        """Tell whether the old version has refused writes on this machine too, and the new one has taken at least half
-        as many. A repair leaves a varying rest of room in a store, so chance then decides which write is the last.
-        """
-        writes = [write for write in self.writes if write.machine == machine]
-        old_count = sum(not write.old.refusal for write in writes)
-        new_count = sum(not write.new.refusal for write in writes)
-        return old_count < len(writes) and 2 * new_count >= old_count
-
     def has_equal_work(self) -> bool:
         """Tell whether the CPU times can be compared.
 
@@ -142,8 +133,6 @@ class Verdict:
         """Tell whether a write lay so near the brim that noise or an announcement explains why it was missed."""
         excused_percent = ROOM_NOISE_PERCENT
         if write.new.refusal:
-            if phase.is_machine_off and phase.has_filled_both_stores(write.machine):
-                return True
             excused_percent += sum(self._announced_bounds(phase, "%"))
         return self._level_percent(write) > 100 - excused_percent
 
