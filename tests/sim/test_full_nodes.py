@@ -7,7 +7,7 @@ from pools.status_words import words_of
 from simulator import liveness
 from simulator.simulation import NodeSpec, cluster
 
-from ralnode.api import Health
+from ralnode.api import Health, Held
 from ralnode.api.limits import MIB
 from ralnode.engine.placement.space_offer import SWAP_BYTES_MIN
 
@@ -135,3 +135,20 @@ def test_a_repair_without_room_for_all_copies_leaves_the_reserve_to_writes(parts
         assert SWAP_BYTES_MIN <= free_bytes < 3 * SWAP_BYTES_MIN
     c.restart("desktop")
     c.settle()
+
+
+def test_a_repair_may_take_the_reserve_for_files_with_a_priority(parts):
+    c = cluster(1, [NodeSpec(size * MIB) for size in (100, 140, 120, 120)], parts)
+    c.run(15)
+    for number in range(6):
+        assert c.add_source(f"n{number % 4}", 20)
+        c.run(8)
+    leaves = []
+    for number in range(7):
+        source = c.add_source(f"n{number % 4}", 10, priority=5)
+        leaves += c.world.contents.of(source.root).leaves
+        c.run(8)
+    c.run(30)
+    c.crash("n3")
+    c.run(120)
+    assert {sum(node.disk.held(key) is Held.COPY for node in c.up()) for key in leaves} == {2}

@@ -116,7 +116,9 @@ class FetchScheduler:
         self._usage = Usage(0, 0)
         self._stored_since_usage_bytes = 0
         self._offer_bytes: int | None = None
-        """The offer within which all replicas must stay, or None if fetches may use the store's reserve."""
+        """The size of this node's replicas at which fetches stop, or None if they may use the store's reserve."""
+        self._has_priority = False
+        """Whether the blocks that are next have a priority above 0. They may always use the reserve."""
         self._refusal = ""
         """The store's latest refusal for lack of space. The store counts more exactly than this class."""
         self._refused_until = 0.0
@@ -261,7 +263,7 @@ class FetchScheduler:
 
     def _fetchable_bytes(self) -> int:
         """Return the bytes that may still be requested. A node without surplus replicas can always fetch its share."""
-        if self._offer_bytes is None:
+        if self._offer_bytes is None or self._has_priority:
             return self.room_bytes
         figures = self._table.figures()
         allowed_bytes = max(self._offer_bytes, figures.planned_bytes)
@@ -298,10 +300,12 @@ class FetchScheduler:
         the nodes that added files lately, and so have their blocks.
 
         `has_room_for_all` says whether the plan's nodes can hold every replica. If they cannot, this node's
-        surplus replicas may have nowhere to go, so it counts as full although it has some. With `offer_bytes`, they count
-        against that offer, so that fetches leave the store's reserve free.
+        surplus replicas may have nowhere to go, so it counts as full although it has some. With `offer_bytes`, surplus
+        replicas count against that offer, so that fetches leave the store's reserve free.
         """
         self._offer_bytes = offer_bytes
+        if offer_bytes is not None and self.full_reason and self._is_new:
+            self._window = None  # A window that has stopped at the offer must not hold up blocks with a priority.
         if not live:
             self.maybe_elsewhere = NO_KEYS
         if now_seconds >= self._retry_at:
@@ -351,10 +355,11 @@ class FetchScheduler:
         )
         if not peers or not len(missing := Rows.gathered(parts, WINDOW_KEYS)):
             return effects, []
-        self.full_reason = self._shortage = self._describe_shortage(int(missing.sizes.min()))
+        rows = self._next(missing, len(live) > len(peers), [_place(nodes, peer) for peer in peers])
+        self._has_priority = bool(rows.priority.max() > 0)
+        self.full_reason = self._shortage = self._describe_shortage(int(rows.sizes.min()))
         if self.full_reason:
             return effects, []
-        rows = self._next(missing, len(live) > len(peers), [_place(nodes, peer) for peer in peers])
         is_open, copies = np.ones(len(rows), bool), np.zeros(len(rows), np.int64)
         self._window = _Window(HaveRequest(rows.keys), rows.sizes, is_open, copies, now_seconds)
         return effects, self._ask(self._window, peers, now_seconds)
