@@ -192,6 +192,7 @@ def test_a_burst_of_pushed_files_causes_fewer_plans_until_its_pushes_fail(paced)
     for peer in paced.peers:
         peer.is_silent = True
     assert paced.within(0.6, lambda: not paced.is_pacing())
+    paced.c.run(5)  # the first writes wait for the silent peers, and change no plan meanwhile
     assert paced.count_effects(15)[ev.ComputePlan] >= 40, "three nodes plan once a second"
 
 
@@ -229,12 +230,11 @@ def test_a_machine_that_gets_no_pushes_sees_the_names_of_a_paced_burst_within_fo
 
 
 @pytest.mark.release(reason="a failure costs speed, and CI keeps the true status during a burst")
-def test_a_write_whose_block_and_name_reach_different_peers_is_not_paced(paced):
-    holder = min(paced.peers, key=lambda shell: shell.node.id)
-
+def test_a_write_whose_name_reaches_no_peer_is_not_paced(paced):
     async def refuse(*_arguments, **_options):
         raise UnavailableError("the disk does not answer")
 
-    holder.merge = refuse
+    for peer in paced.peers:
+        peer.merge = refuse
     paced.c.run(2)
     assert not paced.within(3, paced.is_pacing)
