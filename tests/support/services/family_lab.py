@@ -160,8 +160,13 @@ def rename_during_work(family, pages):
     print(f"ok    all {len(family.stored)} files of two users are in the folder that was renamed meanwhile", flush=True)
 
 
+def read_cookies(page):
+    """Return the values by name. Each page that is loaded postpones the expiry of the time zone's cookie."""
+    return {cookie["name"]: cookie["value"] for cookie in page.context.cookies()}
+
+
 def switch_off_during_upload(family, page):
-    holder, cookies = family.holder("nas"), page.context.cookies()
+    holder, cookies = family.holder("nas"), read_cookies(page)
     assert holder != family.smb_server
     page.goto(f"{URL}/files/Household")
     family.upload(page, ["film.jpg"], 30_000_000)
@@ -174,7 +179,8 @@ def switch_off_during_upload(family, page):
     page.wait_for_selector(".uploads .paused", state="detached")
     print(f"ok    the open page has followed, after {time.monotonic() - began:.0f} s", flush=True)
     wait_for_uploads(page)
-    assert (page.url, page.context.cookies()) == (f"{URL}/files/Household", cookies)
+    assert page.url == f"{URL}/files/Household", page.url
+    assert read_cookies(page) == cookies
     family.check_files(family.holder(family.smb_server), "Household")
     print("ok    the upload has finished at the same address, without a new sign-in", flush=True)
 
