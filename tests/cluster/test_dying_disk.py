@@ -14,6 +14,7 @@ from waits import wait_for
 
 from ralnode.api import RalnodeError
 
+_PIDFD_OPEN = 434
 _PROCESS_MADVISE, _MADV_PAGEOUT = 440, 21
 
 
@@ -63,7 +64,8 @@ def wal_indexes(pid):
 
 def evict_wal_indexes(pid):
     """Do what the kernel does to an idle process when memory is short. It refuses locked pages."""
-    handle = os.pidfd_open(pid)
+    handle = ctypes.CDLL(None).syscall(_PIDFD_OPEN, pid, 0)  # conda-forge's Python lacks os.pidfd_open
+    assert handle >= 0
     for start, end, _ in wal_indexes(pid):
         ctypes.CDLL(None).syscall(
             _PROCESS_MADVISE, handle, (ctypes.c_size_t * 2)(start, end - start), 1, _MADV_PAGEOUT, 0

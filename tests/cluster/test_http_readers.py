@@ -162,10 +162,15 @@ async def test_paused_films_go_on_after_the_machine_with_their_blocks_has_restar
         return connection.getresponse()
 
     async with serving(home, capacity="10 MB") as attic:
+
+        async def is_film_known():
+            return (await attic.ask("webdav", "HEAD")).status == 200
+
         async with home.node("desk", **ports) as desk:
             await until(lambda: know_each_other(attic.node, desk))
+            await run(desk, "set", {"path": "box", "settings": {"copies": 1}, "create": True})  # attic is small
             await put(desk, PATH, film)
-            await until(lambda: attic.node.api.tree.is_folder("box"))
+            await until(is_film_known)
             targets = [await attic.target(each) for each in ("webdav", "s3", "content", "link download")]
             monkeypatch.setattr(BoundedBodyProtocol, "taking_seconds", 0.2)
             answers = [await asyncio.to_thread(begin, *each) for each in targets]

@@ -246,6 +246,8 @@ class RecordingNode(ScriptedNode):
                 return {"secret": "abc", "sign_in": [], "tokens": []}
             case "user_reset":
                 raise NotFoundError("this link has ended")
+            case "user_reset_link":
+                return {**params, "url": "/sign-in/reset?code=abc", "expires_unix_ms": 1, "notes": []}
             case "user_list":
                 return {"users": []}
             case "user_add" | "user_set" | "user_remove":

@@ -64,6 +64,7 @@ def third_machine(pool):
 
 def interrupted_successor(pool):
     install = "sudo ./ralnode install --now --join --replace nas"
+    pool.code = json.loads(pool.run("garage", "sudo ralnode invite --json"))["code"]  # a script needs a live machine's
     pool.run("cellar", f"mkdir Pictures; echo {pool.code} >code")
     moments = ("test -e /etc/systemd/system/ralnode-address.service", "test -e /usr/sbin/smbd", "id ralnode-smb")
     for moment in moments:
