@@ -71,7 +71,8 @@ def test_enable_counts_the_users_whom_it_serves(node, machine):
     machine.ralnode("smb", "disable")
     said = machine.ralnode("smb", "enable")
     assert "0 of 1 user can" in said.split("\n")[0] and not can_write(machine, "early", "early", TYPED_PASSWORD)
-    follow(machine, said, "'early' cannot use SMB")
+    assert "'early' cannot use SMB" in said
+    follow(machine, said, "Each user without a password", NAME="early")
     assert can_write(machine, machine.wait_for_share("early", "early"), "early", TYPED_PASSWORD)
     assert "1 of 1 user can" in machine.ralnode("smb", "enable").split("\n")[0]
 
@@ -116,7 +117,9 @@ def test_the_remedies_for_a_damaged_setup_open_the_shares(node, enabled):
     wait_for(lambda: can_write(enabled, "patient", "patient"))
     node.client.command("smb_withdraw")
     wait_for(lambda: "this machine's key" in enabled.report()["closed_because"])
-    follow(enabled, follow(enabled, enabled.ralnode("smb", "list"), "this machine's key"), "'patient' cannot use SMB")
+    said = follow(enabled, enabled.ralnode("smb", "list"), "this machine's key")
+    assert "'patient' cannot use SMB" in said
+    follow(enabled, said, "Each user without a password", NAME="patient")
     wait_for(lambda: can_write(enabled, "patient", "patient", TYPED_PASSWORD))
 
 
