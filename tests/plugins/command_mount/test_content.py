@@ -87,13 +87,15 @@ def lab(tmp_path):
     return Lab(tmp_path)
 
 
-@pytest.mark.parametrize("piece_bytes", [messages.LEAF_BYTES // 2, 1], ids=["in order", "scattered"])
-async def test_a_mount_holds_only_what_the_peer_takes_in_a_few_seconds(lab, piece_bytes):
+@pytest.mark.parametrize(
+    ("piece_bytes", "leaf_count_max"), [(messages.LEAF_BYTES // 2, 4), (1, 7)], ids=["in order", "scattered"]
+)
+async def test_a_mount_holds_only_what_the_peer_takes_in_a_few_seconds(lab, piece_bytes, leaf_count_max):
     lab.node.backlog_limit_bytes = 6 * messages.LEAF_BYTES
     film = lab.file("film")
     for end in range(messages.LEAF_BYTES // 2, 30 * messages.LEAF_BYTES, messages.LEAF_BYTES // 2):
         await lab.write(film, end - piece_bytes, os.urandom(piece_bytes))
-        assert film.editable().content.backlog_bytes <= 7 * messages.LEAF_BYTES
+        assert len(film.editable().content.leaves.unsent()) <= leaf_count_max
 
 
 async def test_scattered_writes_store_each_leaf_once_and_an_unreadable_leaf_fails_its_write(lab):
