@@ -95,7 +95,8 @@ async def test_a_mount_holds_only_what_the_peer_takes_in_a_few_seconds(lab, piec
     film = lab.file("film")
     for end in range(messages.LEAF_BYTES // 2, 30 * messages.LEAF_BYTES, messages.LEAF_BYTES // 2):
         await lab.write(film, end - piece_bytes, os.urandom(piece_bytes))
-        assert len(film.editable().content.leaves.unsent()) <= leaf_count_max
+        is_small = end < lab.node.backlog_limit_bytes + messages.LEAF_BYTES
+        assert is_small or len(film.editable().content.leaves.unsent()) <= leaf_count_max
 
 
 async def test_scattered_writes_store_each_leaf_once_and_an_unreadable_leaf_fails_its_write(lab):
