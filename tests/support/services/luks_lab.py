@@ -50,6 +50,7 @@ FILES = {
     "etc/sudoers.d/owner": "owner ALL=(ALL) NOPASSWD: ALL\n",
     # Two nodes that start at once on one emulated processor need more than systemd's 90 seconds.
     "etc/systemd/system/service.d/slow.conf": f"[Service]\nTimeoutStartSec={PATIENCE_SECONDS}\n",
+    "etc/systemd/system.conf.d/slow.conf": f"[Manager]\nDefaultDeviceTimeoutSec={PATIENCE_SECONDS}\n",
     "usr/local/bin/shell": """\
 stty -echo cols 500
 echo the shell begins
