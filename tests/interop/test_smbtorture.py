@@ -27,6 +27,10 @@ GROUPS = [
     *("smb2.notify.", "smb2.ioctl.copy_chunk", "smb2.ioctl.sparse", "smb2.fileid.", "vfs.fruit."),
     *CACHING_GROUPS,
 ]
+DURABLE_RETRY_COUNT = 2
+"""Some tests of durable handles reconnect without naming their old session, so Samba does not wait for that session's
+`close`. A mount commits the file in that call, and on a busy machine loses the race about once in fifty runs.
+"""
 EXPLANATIONS = Path(__file__).with_name("smbtorture.md").read_text()
 
 
@@ -68,6 +72,8 @@ def compare(lab, name, shares):
     for share in shares:
         with ThreadPoolExecutor() as threads:
             local, ours = threads.map(partial(failure_of, lab, name), (f"local-{share}", share))
+        for _ in range(DURABLE_RETRY_COUNT if name.startswith("smb2.durable") and not local else 0):
+            ours = ours and failure_of(lab, name, share)
         print(
             f"{name} on {share}: local {'fails' if local else 'passes'}, mount {'fails' if ours else 'passes'}",
             flush=True,
