@@ -167,7 +167,15 @@ def test_a_long_change_shows_its_progress(page, cluster, folder):
     page.evaluate(SCRIPT_DROPS_FILES, 1)
     page.get_by_label("Select 0.txt").check()
     held = []
-    page.route(lambda url: f"/files/{folder}" in url, lambda route: held.append(route), times=1)
+
+    def hold_change(route):
+        """Let the listing's refreshes pass, which may follow the upload at any time."""
+        if route.request.method == "POST":
+            held.append(route)
+        else:
+            route.continue_()
+
+    page.route(lambda url: f"/files/{folder}" in url, hold_change)
     page.route("**/progress", lambda route: route.fulfill(json={"done": 1200, "total": 5000}))
     page.keyboard.press("Delete")
     page.get_by_text("1,200 of 5,000 done").wait_for()
