@@ -137,7 +137,7 @@ def test_a_repair_without_room_for_all_copies_leaves_the_reserve_to_writes(parts
     c.settle()
 
 
-def test_a_repair_may_take_the_reserve_for_files_with_a_priority(parts):
+def test_a_repair_that_spares_the_reserve_copies_files_with_a_priority_first(parts):
     c = cluster(1, [NodeSpec(size * MIB) for size in (100, 140, 120, 120)], parts)
     c.run(15)
     for number in range(6):
@@ -152,3 +152,20 @@ def test_a_repair_may_take_the_reserve_for_files_with_a_priority(parts):
     c.crash("n3")
     c.run(120)
     assert {sum(node.disk.held(key) is Held.COPY for node in c.up()) for key in leaves} == {2}
+
+
+def test_a_laptops_file_with_a_priority_may_take_the_reserve_that_a_repair_has_left(parts):
+    specs = [NodeSpec(size * MIB) for size in (100, 140, 120, 120)]
+    c = cluster(1, [*specs, NodeSpec(100 * MIB, name="laptop", is_laptop=True)], parts)
+    c.run(15)
+    for number in range(10):
+        assert c.add_source(f"n{number % 4}", 20)
+        c.run(8)
+    c.run(30)
+    c.crash("n3")
+    c.run(120)
+    source = c.add_source("laptop", 3, priority=5)
+    c.run(60)
+    storing = [node for node in c.up() if node.name != "laptop"]
+    for key in c.world.contents.of(source.root).leaves:
+        assert any(node.disk.held(key) is Held.COPY for node in storing)
