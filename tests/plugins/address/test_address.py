@@ -196,6 +196,7 @@ async def test_a_holder_that_cannot_take_in_changes_yields_and_both_machines_log
     await until(lambda: holders(*nodes) == [fit])
     assert f"because {fit.engine.me.name} serves what this machine does not: the latest changes" in events_of(full)
     assert f"now leads to this machine, because {full.engine.me.name} no longer answers" in events_of(fit)
+    await until(lambda: keeper_of(full).candidacy().heard_holders, equals=(fit.identity.id.hex(),))
     lines = {each["name"]: each for each in (await run(fit, "address_show", {}))["machines"]}
     assert "cannot take in changes (disk full)" in str(lines[full.engine.me.name]["shortcomings"])
 
