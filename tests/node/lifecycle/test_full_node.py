@@ -6,9 +6,10 @@ import shutil
 import pytest
 from disks.file_systems import Disks, fill
 from pools.home_nodes import Home, add, know_each_other, whole
+from pools.status_words import words_of
 from waits import until
 
-from ralnode.api import Health
+from ralnode.api import Health, StorageFullError
 from ralnode.api.limits import MIB
 from ralnode.api.problems import DISK_FILLED
 
@@ -93,6 +94,22 @@ async def test_a_disk_below_its_floor_is_reported_although_no_copy_waits_for_it(
             await until(lambda: "On b, 1 disk is full" in a.status().sentence)
             (disk / "filler").unlink()
             await until(lambda: is_whole(a, b) and not b.engine.me.problems)
+
+
+async def test_a_node_that_restarts_below_its_floor_blames_its_disk_and_not_its_capacity(tmp_path):
+    home = Home(tmp_path)
+    async with home.node("a", "250 MB") as a:
+        async with home.node("b", "250 MB") as b:
+            await until(lambda: know_each_other(a, b))
+            await add(a, tmp_path / "film", 10 * MIB)
+            await until(lambda: len(b.engine.content_set) == 1 and is_whole(a, b))
+        async with home.node("b", "250 MB", **{"node.disk_floor": "900 TB"}) as b:
+            await until(lambda: "On b, 1 disk is full" in a.status().sentence)
+            assert [each.kind for each in b.engine.me.problems] == [DISK_FILLED]
+            with pytest.raises(StorageFullError, match="The disk of b is full"):
+                await add(b, tmp_path / "new", 10 * MIB)
+            await add(a, tmp_path / "new", 10 * MIB)
+            await until(lambda: "Make room on the disk of b" in words_of(a.status()))
 
 
 async def test_both_machines_mark_only_the_file_that_overfilled_the_pool(tmp_path, monkeypatch):
