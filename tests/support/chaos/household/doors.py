@@ -283,10 +283,12 @@ class Smb:
         names = {each["folder"]: each["name"] for each in self._machine.report()["shares"]}
         top = max((each for each in names if not each or is_within(paths[0], each)), key=len)
         commands = commands.format(*(path.removeprefix(top).lstrip("/") or "." for path in paths))
-        output = self._machine.smb(names[top], self._user, self._password, commands, _PATIENCE_SECONDS)
+        output = self._machine.smb(names[top], self._user, self._password, f"{commands}; pwd", _PATIENCE_SECONDS)
         # A folder cannot be made if it exists. Of the share's own folder, Samba then calls the name invalid.
         existing = r"OBJECT_NAME_COLLISION making|OBJECT_NAME_INVALID making remote directory \\\.\n"
         if not (status := re.search(rf"NT_STATUS_(?!{existing})(\w+)", output)):
+            if "Current directory is" not in output:  # a client that is killed prints no status
+                raise Refusal(Reason.NO_ANSWER, output)
             return
         lines = reversed(self._machine.read_logs().splitlines())
         words = next((line for line in lines if top in line and re.search("quota|room", line)), "")
