@@ -20,8 +20,8 @@ from waits import wait_for
 from services.encryption_lab import LINE, NAME, PASSWORD, passed
 from services.guide_lab import ROOT
 
-PATIENCE_SECONDS = 600
-"""An emulated processor on a busy host needs minutes for a boot."""
+PATIENCE_SECONDS = 1800
+"""An emulated processor on a busy host can need more than ten minutes to boot and start both nodes."""
 
 DISKS = SYSTEM_DISK, LUKS_DISK, EXT4_DISK = ("vda", "vdb", "vdc")
 DISK_BYTES = 3 << 30
