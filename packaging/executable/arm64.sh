@@ -29,7 +29,7 @@ prepare_arm64() {
 
 select_arm64_python() { # sets $arm64_python, its $python_version and $arm64_library, and a $native_python of that version
     { wants_pinned_python && [ -e build/python/.made-from ] && install_pinned_python aarch64 build/arm64/python; } ||
-        cannot_emulate "it needs the pinned Python, which takes micromamba and an unset PYTHON"
+        cannot_emulate "it needs the pinned Python, which takes micromamba, an unset PYTHON, and a conda-forge mirror with all packages that support/python.sh pins"
     install_packages gcc-aarch64-linux-gnu # for arguments.c
     has aarch64-linux-gnu-gcc || cannot_emulate "it needs the package gcc-aarch64-linux-gnu"
     native_python=build/python/bin/python arm64_python=$(pwd -P)/build/arm64/python/bin/python
