@@ -136,7 +136,8 @@ class BulkPool:
         end_all(self.nodes)
         for node in self.nodes:
             node.launch()
-        wait_for(lambda: all(map(is_open, self.gateways.urls)) and self._has_copies(), what="the restart")
+        wait_for(lambda: all(map(is_open, self.gateways.urls)), what="the gateways to open")
+        wait_for(self._has_copies, what="the pool to settle", explain=self._describe)
         self.servers.wait_for_rest()
 
     def s3(self, machine: int) -> Endpoint:
@@ -159,6 +160,9 @@ class BulkPool:
 
     def _node_pids(self) -> list[int]:
         return [node.process.pid for node in self.nodes]
+
+    def _describe(self) -> str:
+        return " ".join(self.gateways.status(machine)["sentence"] for machine in range(MACHINE_COUNT))
 
     def _has_copies(self) -> bool:
         return is_settled([self.gateways.status(machine) for machine in range(MACHINE_COUNT)])

@@ -36,11 +36,13 @@ def run_small(script, folder):
             [sys.executable, script, "--small", "--json"], env=environment | {"TMPDIR": scratch},
             stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, start_new_session=True,
         )  # fmt: skip
-        with suppress(subprocess.TimeoutExpired):
-            process.wait(SECONDS_MAX)
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
+        try:
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(SECONDS_MAX)
+        finally:  # pytest's own time limit may come first
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
     assert process.returncode == 0, f"it has crashed or hangs:\n{err.read_text()[-6000:]}"
     figures = json.loads((out.read_text().splitlines() or ["[]"])[-1])
     left_out = sorted(set(re.findall(r"^(?:left out: |no (?=comparison with ))(.*)", err.read_text(), re.MULTILINE)))
