@@ -282,6 +282,10 @@ class Call:
     """The time that the peer may rightly spend on the call, apart from its transfer."""
     delivered_bytes: int
     """The link's count of delivered bytes when the call began."""
+    span_start: tuple[float, int]
+    """The time and the count from which this call measures the speed. They are those of the oldest large call that was
+    in flight, since much of that call had crossed the link before this one began.
+    """
 
 
 @dataclass(eq=False, slots=True)
@@ -325,7 +329,9 @@ class Link:
         return max((now - call.began_at - call.work_seconds for call in self.calls), default=0.0)
 
     def begin(self, size_bytes: int, work_seconds: float, now: float) -> Call:
-        call = Call(size_bytes, now, work_seconds, self._delivered_bytes)
+        starts = [(call.began_at, call.delivered_bytes) for call in self.calls if call.size_bytes >= BULK_BYTES_MIN]
+        span_start = min(starts, default=(now, self._delivered_bytes))
+        call = Call(size_bytes, now, work_seconds, self._delivered_bytes, span_start)
         self.calls.add(call)
         return call
 
@@ -337,5 +343,6 @@ class Link:
         self._delivered_bytes += call.size_bytes
         if call.size_bytes >= BULK_BYTES_MIN and now > call.began_at:
             # The calls that ended meanwhile have shared the link with this one.
-            self._bytes_per_second = (self._delivered_bytes - call.delivered_bytes) / (now - call.began_at)
+            since, earlier_bytes = call.span_start
+            self._bytes_per_second = (self._delivered_bytes - earlier_bytes) / (now - since)
             self._measured_at = now
