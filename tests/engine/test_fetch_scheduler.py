@@ -42,6 +42,7 @@ class Scenario:
     ) -> None:
         self.there = dict(there)
         """What the peers have, whatever they say."""
+        self.writers = set[NodeId]()
         self.table = BlockTable()
         self._put("film", set(ALL), held)
         self._put("important", important, held, priority=5)
@@ -70,7 +71,7 @@ class Scenario:
         """Until nobody is asked any more."""
         live, effects = [peer(node) for node in self.there], list[Effect]()
         for _ in range(10):
-            new, asked = self.fetcher.schedule(live, [ME, *self.there], (), now)
+            new, asked = self.fetcher.schedule(live, [ME, *self.there], self.writers, now)
             effects += new
             for whom, question in asked:
                 if whom.id and whom.id not in silent:
@@ -101,6 +102,25 @@ def only(effects: list[Effect]) -> FetchBlocks:
     (effect,) = effects
     assert isinstance(effect, FetchBlocks)
     return effect
+
+
+def test_a_writer_is_asked_only_for_what_no_other_peer_sends():
+    setting = Scenario({ANN: ALL, BOB: range(90)})
+    setting.writers = {ANN}
+    assert fetched(setting.schedule())[ANN] == set(range(90, 100))
+
+
+@pytest.mark.parametrize("trouble", ["is slow", "has failed", "writes too"])
+def test_a_writer_helps_if_the_other_peer(trouble):
+    setting = Scenario({ANN: ALL, BOB: ALL})
+    setting.writers = {ANN}
+    task = only(setting.schedule())
+    assert task.peer.id == BOB
+    if trouble == "has failed":
+        setting.end(task.task, reason="refused")
+    if trouble == "writes too":
+        setting.writers.add(BOB)
+    assert ANN in fetched(setting.schedule(31.0 if trouble == "is slow" else 0.5))
 
 
 def test_the_work_is_shared_and_no_block_is_asked_for_twice() -> None:

@@ -33,6 +33,10 @@ used.
 """
 _FRESH_SECONDS: Final = 5.0
 """After this a peer without work is asked again: it may have got blocks meanwhile."""
+_WRITER_SPARED_SECONDS: Final = 30.0
+"""For this long, a window takes nothing from a recent writer that another peer can send. On a slow link, those copies
+would stall the writer's next pushes until an SMB client gives up.
+"""
 _NOWHERE_SECONDS: Final = (5.0, 10.0, 20.0, 40.0, 60.0)
 """The growing pauses between searches for blocks that no reachable node has."""
 _BACKOFF_SECONDS: Final = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 60.0)
@@ -69,7 +73,8 @@ class _Window:
     open: Flags
     """A flag for each block that is not yet part of a task."""
     copies: npt.NDArray[np.int64]
-    asked_at: float
+    opened_at: float
+    asked_at: float = 0.0
     there: dict[NodeId, Flags] = field(default_factory=dict)
     """The flags of the blocks that each peer can send."""
     waiting: set[NodeId] = field(default_factory=set)
@@ -323,7 +328,7 @@ class FetchScheduler:
         window = self._window
         if window is None or (window.waiting and now_seconds < window.asked_at + _ANSWER_SECONDS):
             return effects, requests
-        effects += self._assign(window, live, now_seconds)
+        effects += self._assign(window, live, likely, now_seconds)
         self.nowhere = self.nowhere[~within(self.nowhere, window.keys[~window.open])]
         if not window.open.any():
             self._window, self._is_new = None, True
@@ -410,13 +415,19 @@ class FetchScheduler:
         window.copies[:] = 0
         return [(peer, window.request) for peer in peers]
 
-    def _assign(self, window: _Window, live: Sequence[Peer], now_seconds: float) -> list[Effect]:
+    def _assign(
+        self, window: _Window, live: Sequence[Peer], writers: Collection[NodeId], now_seconds: float
+    ) -> list[Effect]:
         effects: list[Effect] = []
         idle = self._idle(live, now_seconds)
+        spared = writers if now_seconds < window.opened_at + _WRITER_SPARED_SECONDS else ()
+        left_to_others = self._claimed(window, [peer for peer in live if peer.id not in spared], now_seconds)
         for peer in idle:
             if self._stream_count() >= limits.FETCH_TASKS_MAX or peer.id not in window.there:
                 continue
             rows = np.flatnonzero(window.open & window.there[peer.id])
+            if peer.id in spared:
+                rows = rows[~left_to_others[rows]]
             rows = rows[np.argsort(window.copies[rows], kind="stable")]
             count = self._count(window.sizes[rows], len(idle))
             if count:
