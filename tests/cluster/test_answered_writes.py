@@ -56,8 +56,11 @@ def link_of(pool, mbits):
 
 
 @contextmanager
-def smb_share(machine):
-    """Yield a function that copies bytes to a path with smbclient, which gives up on a call after 20 seconds."""
+def smb_share(machine, queued_bytes=0):
+    """Yield a function that copies bytes to a path with smbclient, which gives up on a call after 20 seconds.
+
+    Those include the time behind its earlier writes, of which it queues 16 MiB unless `queued_bytes` is given.
+    """
     with ExitStack() as stack:
         variables = {SMB_VARIABLE: "1", NUMBERS_VARIABLE: str(machine.folder / "numbers.db")}
         mount = stack.enter_context(Mount(machine, env=variables))
@@ -70,7 +73,7 @@ def smb_share(machine):
         def write(path, content):
             (mount / path).parent.mkdir(exist_ok=True)
             (machine.folder / "upload").write_bytes(content)
-            output = samba.run("share", "root", f"put {machine.folder / 'upload'} {path}")
+            output = samba.run("share", "root", f"iosize {queued_bytes}; put {machine.folder / 'upload'} {path}")
             assert "putting file" in output and "NT_STATUS" not in output, output
 
         yield write
@@ -139,6 +142,11 @@ def test_no_photo_that_was_copied_over_smb_is_lost_with_its_machine(pool, mbits,
 
 @needs_samba
 @pytest.mark.release(reason="it takes a minute, and CI tests the limits that it rests on")
-def test_an_smb_client_outlasts_a_film_on_a_link_of_ten_megabits(pool):
-    with smb_share(pool.members[0]) as write:
-        kill_after_writing(pool, 10, write, "films", {"film": os.urandom(70 * MIB)})
+@pytest.mark.parametrize(
+    ("mbits", "queued_bytes"), [(10, MIB), (40, 0)], ids=["10 Mbit, single writes", "40 Mbit, queued writes"]
+)
+def test_an_smb_client_outlasts_a_film_on_a_slow_link(pool, mbits, queued_bytes):
+    """The small writer keeps few blocks, so the peers fetch the film's last copies from the first periodic commit on."""
+    pool.members[0].ask("capacity", capacity_bytes=500 * MIB)
+    with smb_share(pool.members[0], queued_bytes) as write:
+        kill_after_writing(pool, mbits, write, "films", {"film": os.urandom(7 * mbits * MIB)})
