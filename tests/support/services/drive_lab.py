@@ -46,7 +46,11 @@ def check_all_entrances(pool):
 def check_takeover(pool, holder, fault, began, seconds_max=TAKEOVER_SECONDS_MAX):
     seconds = pool.seconds_until(lambda: pool.machines_with_ip(pool.running - {holder}) and has_note(pool), began)
     assert seconds <= seconds_max, f"{fault}: the takeover took {seconds:.0f} s\n{pool.explain()}"
-    check_all_entrances(pool)
+    try:
+        check_all_entrances(pool)
+    except AssertionError as error:
+        error.add_note(pool.explain())
+        raise
     passed(f"after {fault}, another machine serves all four entrances at the address, in {seconds:.0f} s")
 
 
