@@ -41,6 +41,8 @@ class LastContact:
         self._save = save
         self._heard: dict[NodeId, int] = {}
         """For each heard peer, the Unix time in ms at which this node or its witness last saw that peer online."""
+        self._cut_off: set[NodeId] = set()
+        """The heard peers that were found dead, and with which this node has not caught up since."""
         self._peers_at_pause: frozenset[NodeId] = frozenset()
         self._unheard: set[NodeId] = set()
         self._has_caught_up = True
@@ -89,14 +91,18 @@ class LastContact:
     def complete_until_ms(self) -> int | None:
         """Return the time after which this node may lack changes, or None if it lacks none.
 
-        Peers that have gone offline since this node's latest absence count too, since they may only be cut off.
+        Peers that have gone offline since this node's latest absence count too, since they may only be cut off. They
+        count until their changes have arrived.
         """
         members = storing_members(self._engine)
         times = [self.unix_ms] if self.unheard_peers() else []
         for peer, seen_unix_ms in self._heard.items():
-            if peer in members and self._engine.liveness(peer) is Liveness.DEAD:
+            if peer in members and self._is_cut_off(peer):
                 times.append(seen_unix_ms)
         return min(times, default=None)
+
+    def _is_cut_off(self, peer: NodeId) -> bool:
+        return peer in self._cut_off or self._engine.liveness(peer) is Liveness.DEAD
 
     def note_absence(self) -> None:
         """Note that the node has been stopped or suspended for so long that any peer may have run meanwhile."""
@@ -118,6 +124,7 @@ class LastContact:
         if info is not None and info.laptop:
             return
         self._heard[peer] = unix_ms
+        self._cut_off.discard(peer)
         self._merge_summary(peer, summary)
         self._unheard.difference_update(self._heard)
         doubts_other_machines = bool(self._on_other_machines(self.unheard_peers()))
@@ -149,7 +156,9 @@ class LastContact:
         if self._has_stopped:
             return
         for peer in self._heard:
-            if self._engine.liveness(peer) is Liveness.ALIVE:
+            if self._is_cut_off(peer):
+                self._cut_off.add(peer)
+            elif self._engine.liveness(peer) is Liveness.ALIVE:
                 self._heard[peer] = unix_ms
         peers: frozenset[NodeId] = frozenset()
         unheard: frozenset[NodeId] = frozenset()

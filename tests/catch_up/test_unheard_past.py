@@ -10,10 +10,13 @@ import pytest
 from page.nodes import page_of
 from waits import until
 
+from ralnode.api import Liveness
+from ralnode.api.past import PastState
 from ralnode.catch_up import states
 from ralnode.cli.main import main
 from ralnode.control.app import control_app
 from ralnode.control.server import serve_control
+from ralnode.files.tree import node_tree
 from ralnode.util.wall_clock import format_instant
 
 pytestmark = pytest.mark.slow
@@ -65,3 +68,21 @@ async def test_only_a_moment_after_the_last_contact_is_doubted(pool, monkeypatch
     assert await warnings_about(b, now(), capsys) == [True] * 6
     assert not any(await warnings_about(b, earlier, capsys))
     assert "may lack changes made since" in (await (await page_of(b)).get("/files/notes?moments")).text
+
+
+async def test_a_moment_stays_in_doubt_until_the_changes_of_a_returned_peer_have_arrived(pool):
+    a, b = await pool.start_together("a", "b")
+    await until(lambda: b.identity.id in a.catch_up.contact.heard_peers())
+    may_answer = pool.hold_pulls(b)
+    await b.namespace_db.change(lambda batch: batch.put("notes/one", node_tree._FOLDER))
+    with pytest.MonkeyPatch.context() as cut_cable:
+        cut_cable.setattr(a.engine, "live_others", list)
+        cut_cable.setattr(a.engine, "liveness", lambda _peer: Liveness.DEAD)
+        a.catch_up.renew_contact()
+    while_cut_off = PastState("notes", time.time_ns() // 1_000_000 + 1)
+    await asyncio.sleep(0.01)
+    a.catch_up.renew_contact()
+    assert a.catch_up.mark_unheard(while_cut_off).unheard_since
+    may_answer.set()
+    await until(lambda: not a.catch_up.mark_unheard(while_cut_off).unheard_since)
+    assert [item.path for item in await a.api.tree.list("notes")] == ["notes/one"]
