@@ -39,6 +39,8 @@ class Seniority(NamedTuple):
     """How surely the family has been using a holder. The greater value stays.
 
     It is fixed at the moment when the holder meets another, so both compare the same values and need no common clock.
+    Only `has_lease` can still turn true, because two that claim together meet before either has the IP address. A value
+    that only rises cannot make both yield.
     """
 
     can_serve: bool
@@ -186,6 +188,8 @@ class Election:
             self.seniority = Seniority(
                 can_serve, lease.is_leased, not lease.is_cut_off, peer_count, round(tenure_seconds)
             )
+        elif lease.is_leased:
+            self.seniority = self.seniority._replace(has_lease=True)
         for rival, claim in claims.items():
             name = view.names.get(rival, "another machine")
             if (claim.seniority, self._me) > (self.seniority, rival):  # of equals, the lower id stays

@@ -8,7 +8,7 @@ import pytest
 from stand_ins.election_house import STEP_SECONDS, USERS, House
 
 from ralnode_address.election import Election, View
-from ralnode_address.messages import Candidacy
+from ralnode_address.messages import Candidacy, LeaseReport
 from ralnode_address.sightings import Claim, Sightings
 
 RUNS = int(os.environ.get("RALNODE_ELECTION_RUNS", "24"))
@@ -250,3 +250,16 @@ def test_a_holder_gives_way_to_one_that_never_yields_but_not_to_a_replayed_claim
         assert election.is_holder or now > 20
         election.step(now, replace(ALONE, peers={b"b": answer}, claims={b"b": Claim(now)}))
     assert election.is_holder != yields
+
+
+@pytest.mark.parametrize("is_leased", [True, False])
+def test_of_two_that_claim_together_the_one_that_wins_the_ip_address_meanwhile_stays(is_leased):
+    election = Election(b"b")
+    for now in range(10):
+        election.step(now, ALONE)
+    election.step(10, replace(ALONE, claims={b"a": Claim(10)}))
+    assert election.is_holder
+    equal_rival = {b"a": Claim(11, election.seniority)}
+    election.step(11, replace(ALONE, own=Candidacy(lease=LeaseReport(is_leased=is_leased)), claims=equal_rival))
+    assert election.is_holder == is_leased
+    assert not is_leased or election.seniority > equal_rival[b"a"].seniority  # so the rival yields
