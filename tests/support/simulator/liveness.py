@@ -105,9 +105,22 @@ def unfinished(world: World, nodes: Sequence[SimulatedNode]) -> str:
         rows = table.all_rows()
         missing = world.contents.keys_of(rows.keys[rows.are_missing])
         wanted = [key for key in missing if key in servable]
-        if wanted and room_bytes(node) >= max(map(world.contents.size_of, wanted)):
+        if wanted and _room_for_repair(node) >= max(map(world.contents.size_of, wanted)):
             return f"{node.name} still lacks {len(wanted)} blocks"
     return ""
+
+
+def _room_for_repair(node: SimulatedNode) -> int:
+    """Return the bytes that a node must still fetch. While a member is off and not all replicas fit, the room beyond
+    its offer is left to writes, unless a missing block has a priority.
+    """
+    engine, rows = node.engine, node.engine.table.all_rows()
+    is_member_off = any(engine.is_member(each) and not engine.liveness(each.id).is_live for each in engine.nodes())
+    has_priority = (rows.priority[rows.are_missing] > 0).any()
+    if engine.active_plan.has_room_for_all or not is_member_off or has_priority:
+        return room_bytes(node)
+    figures = engine.table.figures()
+    return min(room_bytes(node), max(engine.me.room_bytes, figures.planned_bytes) - figures.copy_bytes)
 
 
 def _linked(world: World, node: SimulatedNode, source: Source) -> list[BlockKey]:
