@@ -8,7 +8,7 @@ pinned_packages() { # PROCESSOR: prints micromamba's arguments for the Python th
     # OpenSSL is pinned to its long-term branch, which gets security fixes until April 2030.
     case $1 in
     x86_64) echo '--platform linux-64 python=3.14.8=hcd007b5_102_cp314 libsqlite=3.54.1=h0737f62_100 openssl=3.5' ;;
-    aarch64) echo '--platform linux-aarch64 python=3.14.4=hfd9ac0a_100_cp314 libsqlite=3.53.4=*_10? openssl=3.5' ;;
+    aarch64) echo '--platform linux-aarch64 python=3.14.4=hfd9ac0a_100_cp314 libsqlite=3.53.4=hd26f1b6_102 openssl=3.5' ;;
     *) echo "no Python is pinned for $1" >&2; return 1 ;;
     esac
 }
