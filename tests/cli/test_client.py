@@ -2,6 +2,8 @@
 
 import io
 import socket
+from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -70,3 +72,12 @@ async def test_a_name_that_is_not_utf8_arrives():
 
     await Answer(send).line({"name": "caf\udce9"})
     assert list(_lines(chunked(*sent, b""))) == [{"name": "caf\udce9"}]
+
+
+@pytest.mark.parametrize("name", ["mv", "rm", "undelete", "status"])
+def test_a_command_on_a_whole_folder_waits_for_as_long_as_the_node_works(name, monkeypatch):
+    connect = Mock(side_effect=LookupError)
+    monkeypatch.setattr("ralnode.cli.client.Connection", connect)
+    with pytest.raises(LookupError):
+        NodeClient([Path("socket")]).command(name)
+    assert connect.call_args.args[1] == (120 if name == "status" else None)
