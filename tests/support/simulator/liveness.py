@@ -115,6 +115,7 @@ def _room_for_repair(node: SimulatedNode) -> int:
     its offer is left to writes, unless a missing block has a priority.
     """
     engine, rows = node.engine, node.engine.table.all_rows()
+    assert engine.active_plan is not None
     is_member_off = any(engine.is_member(each) and not engine.liveness(each.id).is_live for each in engine.nodes())
     has_priority = (rows.priority[rows.are_missing] > 0).any()
     if engine.active_plan.has_room_for_all or not is_member_off or has_priority:
