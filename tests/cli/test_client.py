@@ -74,10 +74,10 @@ async def test_a_name_that_is_not_utf8_arrives():
     assert list(_lines(chunked(*sent, b""))) == [{"name": "caf\udce9"}]
 
 
-@pytest.mark.parametrize("name", ["mv", "rm", "undelete", "status"])
+@pytest.mark.parametrize("name", ["mv", "rm", "undelete", "status", "preview"])
 def test_a_command_on_a_whole_folder_waits_for_as_long_as_the_node_works(name, monkeypatch):
     connect = Mock(side_effect=LookupError)
     monkeypatch.setattr("ralnode.cli.client.Connection", connect)
     with pytest.raises(LookupError):
         NodeClient([Path("socket")]).command(name)
-    assert connect.call_args.args[1] == (120 if name == "status" else None)
+    assert connect.call_args.args[1] == (120 if name in ("status", "preview") else None)
